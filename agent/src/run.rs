@@ -113,8 +113,8 @@ pub async fn run_until(
     } = Startup::open(&flags).await?;
     let (recovered_processes, live_shims) =
         recover_tasks(&flags, &context, &durable, description.resources.clone()).await?;
-    // The masters mark the tasks of an earlier agent as gone as soon as this one registers. So a new agent attaches
-    // only after their Docker containers are removed.
+    // The masters mark the tasks of an earlier agent as gone as soon as this one registers. So for a new agent, the
+    // `attach` task below connects to a master only after the Docker containers of those tasks are removed.
     let is_new_agent = durable.agent_id.is_none();
     let docker_to_clean_up = if is_new_agent {
         context.docker.clone()
@@ -126,6 +126,7 @@ pub async fn run_until(
     // Dropping this ends the containers that must not outlive the agent.
     let containers_guard = operator_containers::ContainersGuard(Arc::clone(&containers));
 
+    // Build the driver, and give it the recovered processes.
     let (senders, inbox) = channels();
     // By this channel the driver asks the `attach` task to leave its stream to a master.
     let (leave_requests, leave_requests_rx) = mpsc::channel(EVENTS_MAX);
@@ -146,6 +147,7 @@ pub async fn run_until(
     driver.recover(recovered_processes).await?;
     ::metrics::gauge!(metrics::RECOVERY_SECONDS).set(begun.elapsed().as_secs_f64());
 
+    // Start the background tasks. The connection to the masters comes last.
     let mut background = TaskSet::new();
     if let Some(enrollment) = enrollment {
         background.spawn_infallible("certificate", enrollment.keep_renewed(security.tls.clone()));
@@ -154,10 +156,14 @@ pub async fn run_until(
     spawn_docker_watchers(&mut background, &context, &senders);
     let polling = discovery::watch(Arc::clone(&context), senders.view_requests.clone());
     background.spawn_infallible("discovery", polling);
-    let access = security.clone();
-    let views = senders.view_requests;
-    let api =
-        operator::OperatorContext::new(description, context, containers, &flags, access, views)?;
+    let api = operator::OperatorContext::new(
+        description,
+        context,
+        containers,
+        &flags,
+        security.clone(),
+        senders.view_requests,
+    )?;
     let routes = operator::routes(api).merge(executor::routes(senders.calls, &flags.updates));
     spawn_http_server(
         &mut background,
@@ -179,6 +185,8 @@ pub async fn run_until(
         "attach",
         after_docker_cleanup(docker_to_clean_up, attaching),
     );
+
+    // Run until the agent is stopped, or the driver or a background task ends.
     regency_telemetry::systemd::notify_ready();
     let ended = tokio::select! {
         result = driver.run(inbox) => result,
@@ -327,7 +335,7 @@ async fn recover_tasks(
     let found = tokio::task::spawn_blocking({
         let context = Arc::clone(context);
         let durable = durable.clone();
-        let rules = gc_policy(flags);
+        let policy = gc_policy(flags);
         move || {
             kill_strays(&context);
             let (processes, live_shims) = tasks::recover_processes(&context, &durable)
@@ -339,7 +347,7 @@ async fn recover_tasks(
             // Registers the resources of the recovered containers with the isolation.
             tasks::adopt_grants(&context, &durable);
             // A full disk is freed first, because the next steps need space.
-            if let Err(error) = gc::free_if_full(&context.paths, rules, &durable) {
+            if let Err(error) = gc::free_if_full(&context.paths, policy, &durable) {
                 tracing::warn!(error = format!("{error:#}"), "cannot free the disk");
             }
             if let Err(error) = dropped_file::create(&context.paths.dropped_output()) {
@@ -482,16 +490,16 @@ fn spawn_disk_watchers(
         events: senders.tasks.clone(),
     };
     background.spawn_infallible("disk pressure", disk_watch.run());
-    let rules = disk_usage::QuotaSettings {
+    let quota = disk_usage::QuotaSettings {
         interval: flags.volumes.container_disk_watch_interval,
         enforced: flags.volumes.enforce_container_disk_quota,
     };
-    if rules.enforced || context.isolation.has(Isolator::DiskDu) {
+    if quota.enforced || context.isolation.has(Isolator::DiskDu) {
         let paths = context.paths.clone();
         let usages = Arc::clone(&context.disk_usages);
         let views = senders.view_requests.clone();
         let events = senders.tasks.clone();
-        background.spawn_infallible("disk", disk_usage::run(paths, rules, usages, views, events));
+        background.spawn_infallible("disk", disk_usage::run(paths, quota, usages, views, events));
     }
 }
 

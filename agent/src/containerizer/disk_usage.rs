@@ -32,7 +32,7 @@ pub(crate) struct QuotaSettings {
     pub(crate) enforced: bool,
 }
 
-/// A running container, with its sandbox and disk quota.
+/// The sandbox and disk quota of a container that is running, or whose end is not acknowledged yet.
 pub(crate) struct ContainerQuota {
     pub(crate) id: LaunchId,
     name: String,
@@ -164,13 +164,13 @@ pub(crate) async fn measure(sandbox: &Path) -> anyhow::Result<SandboxSize> {
             let bytes = walk.advance(FILES_PER_STEP);
             (walk, bytes)
         });
-        let (rest, bytes) = step.await?;
+        let (advanced_walk, bytes) = step.await?;
         // The walk returns the total only when it is complete.
         if let Some(bytes) = bytes {
-            let n_files = rest.n_files();
+            let n_files = advanced_walk.n_files();
             return Ok(SandboxSize { bytes, n_files });
         }
-        walk = rest;
+        walk = advanced_walk;
         tokio::time::sleep(PAUSE).await;
     }
 }

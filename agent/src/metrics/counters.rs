@@ -33,6 +33,7 @@ pub(crate) fn count_master_message(
             executor,
             ..
         } => {
+            // An `InstanceId` has the same form as the id of a launch, with the executor id in the field `task`.
             let is_recipient = |id: &InstanceId| {
                 id.key.framework == *framework && id.key.task.as_str() == executor.as_str()
             };
@@ -69,7 +70,9 @@ fn exceeded_limit_label(reason: Reason) -> Option<&'static str> {
     }
 }
 
-/// Counts the records of a step; `durable` is the state after them.
+/// Counts the status updates, exceeded limits and ended executors in the records that one step of the agent's state
+/// machine has produced. Also logs a warning if the agent has joined a restored cluster. `durable` is the state after
+/// these records.
 pub(crate) fn count_records(records: &[Record], durable: &DurableState) {
     for record in records {
         match record {

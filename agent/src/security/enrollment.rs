@@ -25,6 +25,8 @@ const RENEWAL_RETRY_MAX: Duration = Duration::from_mins(10);
 /// The pause between checks whether a renewal is due. It is short, so that during a rotation of the CAs a failing
 /// renewal is reported before the operator takes the next step.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The port on which a master is assumed to serve HTTP if `--master-http` is not given.
+const DEFAULT_HTTP_PORT: u16 = 5050;
 
 /// A response that repeating the request would not change.
 #[derive(Debug, thiserror::Error)]
@@ -37,23 +39,29 @@ struct CertificateRefused {
 /// Guesses a master's HTTP address from its address for agents.
 fn with_default_http_port(master: &str) -> String {
     let host = master.rsplit_once(':').map_or(master, |(host, _)| host);
-    format!("{host}:5050")
+    format!("{host}:{DEFAULT_HTTP_PORT}")
 }
 
+/// The files and addresses that the agent needs to request certificates from the masters.
 #[derive(Debug)]
 pub(crate) struct Enrollment {
     key_files: KeyFiles,
     ca: PathBuf,
     token_file: Option<PathBuf>,
     masters: Vec<String>,
-    /// The agent's name and address; none if the operator chose the hosts of the certificate.
+    /// The host name and IP address of the agent, which its certificate must list. Empty if the operator supplied the
+    /// first certificate, because renewals then keep the hosts that the operator chose.
     hosts: Vec<String>,
-    /// Whether the certificate is the agent's own file, so that it has no hosts that the operator added.
-    is_in_work_dir: bool,
+    /// Whether `--tls-cert` was omitted, so that the agent keeps the certificate in its work directory. Such a
+    /// certificate lists no hosts that the operator added, so a renewal may drop outdated hosts from it.
+    uses_default_cert_file: bool,
 }
 
 impl Enrollment {
-    /// Gets a certificate if the agent has no valid one, and names its files in `flags`. `None` if the operator manages it.
+    /// Obtains a certificate at startup if the agent has no valid one. If `--tls-cert` or `--tls-key` was omitted, this
+    /// sets it in `flags` to a file in the work directory.
+    ///
+    /// Returns `None` if neither joining nor renewal is enabled.
     pub(crate) async fn start(flags: &mut AgentFlags) -> anyhow::Result<Option<Self>> {
         let security = &mut flags.security;
         if security.join_token_file.is_none() && !security.renew_certificate {
@@ -61,10 +69,12 @@ impl Enrollment {
         }
         let directory = WorkDirectory::open(&flags.work_dir)?;
         let default_cert_file = directory.certificate_file();
-        let is_in_work_dir = security.tls.tls_cert.is_none();
+        let uses_default_cert_file = security.tls.tls_cert.is_none();
+        // An agent without a token cannot join, so the file at `--tls-cert` must have come from the operator.
+        let operator_supplied_certificate =
+            !uses_default_cert_file && security.join_token_file.is_none();
         let mut hosts = Vec::new();
-        let is_made_by_operator = !is_in_work_dir && security.join_token_file.is_none();
-        if !is_made_by_operator {
+        if !operator_supplied_certificate {
             let name = text::non_blank(flags.hostname.as_deref()).map(str::to_owned);
             hosts.extend(name.or_else(|| sysinfo::System::host_name().ok()));
             let ip = flags.advertise_ip.unwrap_or(flags.ip);
@@ -77,7 +87,7 @@ impl Enrollment {
         let cert = security.tls.tls_cert.get_or_insert(default_cert_file);
         let enrollment = Self {
             hosts,
-            is_in_work_dir,
+            uses_default_cert_file,
             key_files: KeyFiles {
                 key: key.clone(),
                 cert: cert.clone(),
@@ -207,7 +217,7 @@ impl Enrollment {
         let mut certificate = self.key_files.read_certificate(&self.ca)?;
         // If the agent's name or address has changed, its old hosts are dropped. The first stays, because masters
         // build the certificate's name from its first host when an agent joins with a token.
-        if self.is_in_work_dir && !certificate.missing_hosts(&self.hosts).is_empty() {
+        if self.uses_default_cert_file && !certificate.missing_hosts(&self.hosts).is_empty() {
             certificate.hosts.truncate(1);
         }
         let missing = certificate.missing_hosts(&self.hosts);

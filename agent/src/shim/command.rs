@@ -113,6 +113,7 @@ impl PreparedCommand {
             owner,
             confinement: confinement.clone(),
         };
+        // The pid namespace decides the entry method. All cases but one need the second stage.
         let namespace = match &confinement.joins {
             // The command joins a running container, whose shim has this folder.
             Some(folder) => {
@@ -122,6 +123,7 @@ impl PreparedCommand {
                 )
             }
             None if confinement.pid_namespace => PidNamespace::New,
+            // With neither another pid namespace nor threads, the child can enter right after the fork.
             None if is_single_threaded() => {
                 return Ok(Self {
                     command: program_command(program, environment)?,
@@ -131,6 +133,8 @@ impl PreparedCommand {
             None => PidNamespace::Shared,
         };
         let channel = ExecChannel::new(program, environment, destination)?;
+        // With `INIT_FLAG`, the second stage remains as process 1 of the new namespace until the command ends.
+        // With `ENTER_FLAG`, it replaces itself with the command.
         let flag = match namespace {
             PidNamespace::New => INIT_FLAG,
             PidNamespace::Shared | PidNamespace::Joined(_) => ENTER_FLAG,
@@ -308,7 +312,7 @@ pub(super) fn start(
     command.start_with_files(stdout, stderr)
 }
 
-/// The pid of a child, which is reaped by `wait` and not through its handle.
+/// The pid of a child. The shim needs no `Child` handle to reap it, because [`descendants::reap`] reaps all children.
 pub(super) fn pid_of(child: &Child) -> io::Result<Pid> {
     Ok(Pid::from_raw(
         i32::try_from(child.id()).map_err(io::Error::other)?,

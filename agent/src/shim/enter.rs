@@ -114,8 +114,9 @@ pub(super) fn enter(destination: &ExecTarget) -> anyhow::Result<()> {
     }
     // The agent's own OOM protection must not be inherited: at -1000 the kernel never OOM-kills a process (proc(5)).
     raise_oom_score(confinement.oom_score.unwrap_or(0)).context("cannot set oom_score_adj")?;
-    if let Some(folder) = &confinement.joins {
-        join_namespaces(folder).context("cannot enter the namespaces of its container")?;
+    // A command that joins a running container finds that container's namespaces through the folder of its shim.
+    if let Some(shim_folder) = &confinement.joins {
+        join_namespaces(shim_folder).context("cannot enter the namespaces of its container")?;
     }
     if confinement.ipc_namespace {
         unshare(CloneFlags::CLONE_NEWIPC).context("cannot make an ipc namespace")?;
@@ -177,12 +178,12 @@ fn enter_cgroup(group: &Path) -> std::io::Result<()> {
     processes.write_all(b"0")
 }
 
-/// Opens a namespace of the command that the shim in `folder` runs.
+/// Opens a namespace of the command that the shim in `shim_folder` runs.
 ///
 /// # Errors
 /// When it has ended.
-pub(super) fn open_namespace(folder: &Path, kind: &str) -> anyhow::Result<File> {
-    let (pid, start) = command_file::read(folder).context("it does not run")?;
+pub(super) fn open_namespace(shim_folder: &Path, kind: &str) -> anyhow::Result<File> {
+    let (pid, start) = command_file::read(shim_folder).context("it does not run")?;
     let path: PathBuf = format!("/proc/{pid}/ns/{kind}").into();
     let namespace = File::open(path)?;
     // Checked after opening, to rule out a reused pid.
@@ -190,10 +191,10 @@ pub(super) fn open_namespace(folder: &Path, kind: &str) -> anyhow::Result<File> 
     Ok(namespace)
 }
 
-fn join_namespaces(folder: &Path) -> anyhow::Result<()> {
-    let ipc = open_namespace(folder, "ipc")?;
+fn join_namespaces(shim_folder: &Path) -> anyhow::Result<()> {
+    let ipc = open_namespace(shim_folder, "ipc")?;
     // Both are opened first, since the other mount namespace may have another `/proc`.
-    let mounts = open_namespace(folder, "mnt")?;
+    let mounts = open_namespace(shim_folder, "mnt")?;
     setns(ipc, CloneFlags::CLONE_NEWIPC)?;
     setns(mounts, CloneFlags::CLONE_NEWNS)?;
     Ok(())
@@ -217,10 +218,10 @@ fn set_rlimit(limit: &Rlimit) -> anyhow::Result<()> {
     })
 }
 
-/// All capabilities in `sets`, one by one.
-fn capabilities_in(sets: u64) -> impl Iterator<Item = CapabilitySet> {
+/// The capabilities whose bits are set in `mask`, one by one.
+fn capabilities_in(mask: u64) -> impl Iterator<Item = CapabilitySet> {
     let bits = (0..u64::BITS).map(|number| 1_u64 << number);
-    bits.filter(move |bit| sets & bit != 0)
+    bits.filter(move |bit| mask & bit != 0)
         .map(CapabilitySet::from_bits_retain)
 }
 

@@ -30,6 +30,7 @@ pub(super) struct ExecSpec {
     pub(super) program: Program,
     /// All of the command's environment.
     pub(super) environment: Vec<(String, String)>,
+    /// The working directory, user and confinement with which the command runs.
     #[serde(flatten)]
     pub(super) destination: ExecTarget,
     /// The descriptor for the replies.
@@ -82,6 +83,7 @@ impl ExecChannel {
             destination,
             replies: reply_writer.as_raw_fd(),
         };
+        // The name is only a label that appears in `/proc`. The child finds the file by its inherited descriptor.
         let mut file = File::from(memfd_create(c"order", MFdFlags::empty())?);
         file.write_all(&serde_json::to_vec(&spec)?)?;
         Ok(Self {
@@ -180,6 +182,8 @@ impl InheritedSpec {
         Ok(nix::unistd::close(self.spec.replies)?)
     }
 
+    /// Sends a reply to the shim, as one line of JSON.
+    ///
     /// # Errors
     /// When the shim is gone.
     pub(super) fn answer(&mut self, reply: &ExecReply) -> io::Result<()> {
@@ -201,10 +205,12 @@ fn proc_fd_path(descriptor: RawFd) -> PathBuf {
     format!("/proc/self/fd/{descriptor}").into()
 }
 
-/// Returns this process' pid in the shim's namespace: `/proc` is still the shim's.
+/// Returns the pid under which the shim sees this process, even if this process is in a new pid namespace.
+///
+/// Call it before entering the container, while `/proc` is still the mount that was inherited from the shim.
 ///
 /// # Errors
-/// When `/proc` does not provide it.
+/// When `/proc` does not provide the pid.
 pub(super) fn own_pid() -> io::Result<Pid> {
     let link = std::fs::read_link("/proc/self")?;
     let pid = link.to_str().and_then(|text| text.parse().ok());

@@ -22,7 +22,7 @@
 //! its child enters them (`enter`, `mounts`) and then executes the command.
 //!
 //! * Modes: `task` (a task or an executor), `container` (a nested or standalone container), `docker`, `check` (one
-//!   check command), `read_file` (a file, read as another user).
+//!   check command), `read_file` (`--copy` and `--read`, which print a file for the agent as another user).
 //! * `fork_server`: the process from which the shims of tasks are forked.
 //! * `handshake`: the start of all modes. `status_files`: the files that they leave. `oom`: the memory limit.
 //! * `exec_spec`: the input of the second stage. `init`: process 1 of a pid namespace.
@@ -72,7 +72,7 @@ const PROCESS_NAME: &CStr = c"regency";
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     // Only for readable process listings.
     let _ = nix::sys::prctl::set_name(PROCESS_NAME);
-    // Unset for `--copy`, whose error output the agent reads as plain text.
+    // The agent does not set this variable for `--copy`, because it reads that mode's errors as plain text.
     let format = std::env::var(LOG_FORMAT).unwrap_or_default();
     regency_telemetry::set_log_format(format.parse().unwrap_or_default());
     let mut args = args.into_iter();
@@ -81,6 +81,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     let result = match (flag_or_folder.to_str(), operand) {
         (Some(CHECK_FLAG), None) => check::run(),
+        // `--read` prints only the content. Agents of an earlier release use it after their executable was upgraded.
         (Some(flag @ (COPY_FLAG | READ_FLAG)), Some(path)) => {
             let prints_attributes = flag == COPY_FLAG;
             read_file::run(Path::new(&path), prints_attributes)
@@ -93,7 +94,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
         // This flag is padded with spaces, so that each fork can overwrite it with the path of its folder.
         (Some(flag), None) if flag.trim_end() == FORK_SERVER_FLAG => match fork_server::run() {
-            // A fork starts over with that folder, which follows the names of the program and the subcommand.
+            // `run` also returns in each forked child, whose arguments now name a task's folder instead of the flag.
+            // The child reads them again, without the names of the program and subcommand, and so becomes that task's
+            // shim.
             Ok(fork_server::ReturnedIn::NewShim) => return main(std::env::args_os().skip(2)),
             outcome => outcome.map(drop),
         },

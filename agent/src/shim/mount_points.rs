@@ -19,33 +19,39 @@ pub(super) struct MountPoints {
 }
 
 impl MountPoints {
-    /// `user` is whom the command runs as, unless that is the agent's user.
+    /// Opens the source and the target of `mount`. `user` is the user that the command runs as, or `None` if that is
+    /// the agent's own user.
+    ///
+    /// `mount.checked_below` is an ancestor of the source that only the agent can change. The user's permissions are
+    /// checked on the path below it. A mount without that field is exempt from the check.
     pub(super) fn open(
         mount: &Mount,
         sandbox: &Path,
         user: Option<&Identity>,
     ) -> anyhow::Result<Self> {
         let (Some(user), Some(base)) = (user, &mount.checked_below) else {
-            // No user's rights apply to this mount.
-            let open = |path| open(CWD, path, ResolveFlags::empty());
+            // The command runs as the agent's user, or the mount is exempt.
+            let open_as_agent = |path| open_path(CWD, path, ResolveFlags::empty());
             return Ok(Self {
-                source: open(&mount.source)?,
-                target: open(&mount.target)?,
+                source: open_as_agent(&mount.source)?,
+                target: open_as_agent(&mount.target)?,
             });
         };
         // The agent has chosen `base`, so it is opened with the agent's rights, and the rest with the user's.
-        let mut source = open(CWD, base, ResolveFlags::empty())?;
+        let mut source = open_path(CWD, base, ResolveFlags::empty())?;
         let below = mount.source.strip_prefix(base)?;
         if !below.as_os_str().is_empty() {
-            let opened = user.with_rights(|| open(&source, below, ResolveFlags::NO_MAGICLINKS))?;
+            let opened =
+                user.with_rights(|| open_path(&source, below, ResolveFlags::NO_MAGICLINKS))?;
             source = opened.context("the task's user cannot open it")?;
         }
         let target = match mount.target.strip_prefix(sandbox) {
             Ok(within) => {
-                let sandbox = open(CWD, sandbox, ResolveFlags::empty())?;
-                open(sandbox, within, ResolveFlags::BENEATH)
+                let sandbox = open_path(CWD, sandbox, ResolveFlags::empty())?;
+                open_path(sandbox, within, ResolveFlags::BENEATH)
                     .context("no such place within the sandbox")?
             }
+            // The target is outside of the sandbox.
             Err(_) => user.with_rights(|| open_replaceable(&mount.target))??,
         };
         Ok(Self { source, target })
@@ -57,7 +63,8 @@ pub(super) fn proc_fd_path(descriptor: &OwnedFd) -> PathBuf {
     format!("/proc/self/fd/{}", descriptor.as_raw_fd()).into()
 }
 
-fn open(from: impl AsFd, path: &Path, resolve: ResolveFlags) -> rustix::io::Result<OwnedFd> {
+/// Opens `path` relative to the directory `from`, as a descriptor that identifies the file but cannot read or write it.
+fn open_path(from: impl AsFd, path: &Path, resolve: ResolveFlags) -> rustix::io::Result<OwnedFd> {
     openat2(
         from,
         path,
@@ -75,8 +82,8 @@ fn open_replaceable(path: &Path) -> anyhow::Result<OwnedFd> {
         .parent()
         .zip(path.file_name())
         .context("it is the root directory")?;
-    let directory = open(CWD, parent, ResolveFlags::NO_SYMLINKS)?;
-    let target = open(&directory, Path::new(name), ResolveFlags::NO_SYMLINKS)?;
+    let directory = open_path(CWD, parent, ResolveFlags::NO_SYMLINKS)?;
+    let target = open_path(&directory, Path::new(name), ResolveFlags::NO_SYMLINKS)?;
     let user = geteuid().as_raw();
     let directory_stat = fstat(&directory)?;
     let is_sticky = Mode::from_raw_mode(directory_stat.st_mode).contains(Mode::SVTX);

@@ -117,9 +117,11 @@ impl OomWatcher {
             if self.notified_at.is_some_and(kills_soon) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             } else if let Some(notifications) = &self.notifications {
-                // `is_exceeded` drains the descriptor, so readiness can be cleared.
+                // `detect_limitation` below reads all pending notifications, so readiness can be cleared here.
                 let ready = notifications.readable().await;
-                if ready.map(|mut ready| ready.clear_ready()).is_err() {
+                let wait_result = ready.map(|mut guard| guard.clear_ready());
+                if wait_result.is_err() {
+                    // Fall back to polling.
                     self.notifications = None;
                 }
             } else {
@@ -132,9 +134,9 @@ impl OomWatcher {
         std::future::pending().await
     }
 
-    /// Whether a process was killed for this cgroup's limit. A kill because the host or a parent cgroup is out of
-    /// memory does not count: other containers may have caused it.
-    fn is_exceeded(&mut self) -> bool {
+    /// Consumes pending notifications, and returns whether a process was killed for this cgroup's limit. A kill because
+    /// the host or a parent cgroup is out of memory does not count: other containers may have caused it.
+    fn check_for_oom_kill(&mut self) -> bool {
         self.drain_notifications();
         let current = read_counts(&self.group, &self.files);
         let has_new_kill = current.kills > self.baseline.kills;
@@ -164,7 +166,7 @@ impl OomWatcher {
 
     /// Checks for an OOM kill, and returns its limitation. The first one is kept for all later calls.
     pub(super) fn detect_limitation(&mut self) -> Option<Limitation> {
-        if self.limitation.is_none() && self.is_exceeded() {
+        if self.limitation.is_none() && self.check_for_oom_kill() {
             // Before the rest is killed: afterwards all statistics are zero.
             self.limitation = Some(self.describe());
         }

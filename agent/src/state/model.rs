@@ -59,6 +59,8 @@ impl Framework {
 /// An executor, or a command task as its own executor.
 #[derive(Debug)]
 pub(crate) struct Executor {
+    /// The id of this run of the executor. It has the same type as the id of a task's launch, so the field `key.task`
+    /// holds the executor id.
     pub(crate) id: InstanceId,
     /// With the ids of executor and framework.
     pub(crate) info: v1::ExecutorInfo,
@@ -191,13 +193,13 @@ impl ModelBuilder<'_> {
     fn add_executors(&mut self) {
         let view = self.view;
         for (id, executor) in &view.durable.executors {
-            let model = self.executor(id, executor);
+            let model = self.executor_from_record(id, executor);
             let info = view.durable.frameworks.get(&id.key.framework);
             let framework = self.framework_entry(&id.key.framework, info);
             framework.executors.push(model);
         }
         for entry in view.history.executors(&view.durable) {
-            let mut model = self.executor(&entry.id, &entry.executor);
+            let mut model = self.executor_from_record(&entry.id, &entry.executor);
             model.process = None;
             let framework =
                 self.framework_entry(&entry.id.key.framework, Some(&entry.framework_info));
@@ -205,17 +207,22 @@ impl ModelBuilder<'_> {
         }
     }
 
-    fn executor(&self, id: &InstanceId, executor: &regency_agent_core::Executor) -> Executor {
+    /// Converts the agent's record of an executor. Its tasks are added later.
+    fn executor_from_record(
+        &self,
+        id: &InstanceId,
+        executor: &regency_agent_core::Executor,
+    ) -> Executor {
         let info = v1::ExecutorInfo::decode(&executor.info[..]).unwrap_or_default();
         let info = info.without_secrets();
         let process = match executor.phase {
             ExecutorPhase::Started(process) => Some(process),
             ExecutorPhase::Intended | ExecutorPhase::Ready | ExecutorPhase::Ended(_) => None,
         };
-        self.build_executor(id, info, executor.container, process)
+        self.executor_without_tasks(id, info, executor.container, process)
     }
 
-    fn build_executor(
+    fn executor_without_tasks(
         &self,
         id: &InstanceId,
         info: v1::ExecutorInfo,
@@ -228,6 +235,7 @@ impl ModelBuilder<'_> {
             id: id.clone(),
             info: v1::ExecutorInfo {
                 executor_id: v1::ExecutorId {
+                    // In the id of an executor, `key.task` holds the executor id.
                     value: id.key.task.to_string(),
                 },
                 framework_id: Some((&id.key.framework).into()),
@@ -279,7 +287,7 @@ impl ModelBuilder<'_> {
         let executor_id = task.launch.executor.as_ref();
         let own_executor = executor_id
             .is_none()
-            .then(|| self.build_command_executor(task, &info));
+            .then(|| self.executor_for_command_task(task, &info));
         let model = self.build_task(task, info, updates);
         let framework = self.framework_entry(&id.key.framework, framework_info);
         let owner = match own_executor {
@@ -307,7 +315,7 @@ impl ModelBuilder<'_> {
     }
 
     /// The executor in which a command task is shown.
-    fn build_command_executor(&self, task: &Task, info: &v1::TaskInfo) -> Executor {
+    fn executor_for_command_task(&self, task: &Task, info: &v1::TaskInfo) -> Executor {
         let process = match task.phase {
             TaskPhase::Started(process) => Some(process),
             TaskPhase::Intended
@@ -316,9 +324,9 @@ impl ModelBuilder<'_> {
             | TaskPhase::Ended => None,
         };
         let launch = &task.launch;
-        let mut executor = self.build_executor(
+        let mut executor = self.executor_without_tasks(
             &launch.id,
-            command_executor(info),
+            command_executor_info(info),
             launch.container,
             process,
         );
@@ -377,8 +385,8 @@ pub(crate) fn agent_id(view: &View) -> String {
     id.map(ToString::to_string).unwrap_or_default()
 }
 
-/// The executor that a task with a command is shown in, under the name that Mesos gives it.
-fn command_executor(task: &v1::TaskInfo) -> v1::ExecutorInfo {
+/// The `ExecutorInfo` for a command task, with the name that Mesos gives its executor.
+fn command_executor_info(task: &v1::TaskInfo) -> v1::ExecutorInfo {
     let command = task.command.as_ref().map_or_else(String::new, summary);
     v1::ExecutorInfo {
         name: Some(format!(

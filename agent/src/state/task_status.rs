@@ -3,9 +3,13 @@
 //! A status is built from two inputs. The `Update` is one change of a task's state. The `Report` is the message that
 //! carries it to the master, and has what all updates of the task share, such as its ids and its container.
 //!
-//! The report's `description` is no text, but an encoded `TaskStatus` in which the agent stores further fields. While a
-//! Docker task runs, they are its addresses and, as `data`, the output of `docker inspect`. When a task finishes with
-//! an output file, the content of that file becomes the `data`.
+//! Despite its name, the report's `description` is not text. It is an encoded `TaskStatus` in which the agent stores
+//! further fields. Its `data` has one of two meanings, which its `state` distinguishes:
+//!
+//! - While a Docker task runs, `data` is the output of `docker inspect`. The description also has the container's
+//!   network addresses. Both are meant for updates with TASK_RUNNING.
+//! - When a task finishes with an output file, `with_output` stores the file's content as `data`, and sets `state` to
+//!   TASK_FINISHED. This data is meant for the update with TASK_FINISHED.
 
 use bytes::Bytes;
 use prost::Message;
@@ -86,8 +90,11 @@ fn build_status(
     } else {
         None
     };
+    // The container's own network addresses are reported only while the task runs.
+    let description_if_running = description.as_ref().filter(|_| is_running);
     let task_id = report.id.key.task.to_string();
     let executor_id = match &report.executor {
+        // Executors use the same id type as tasks, with the executor id in the field `task`.
         Some(executor) => Some(executor.key.task.to_string()),
         // A command task is its own executor.
         None => is_from_executor.then(|| task_id.clone()),
@@ -104,13 +111,8 @@ fn build_status(
         executor_id: executor_id.map(|value| v1::ExecutorId { value }),
         timestamp: Some(update.timestamp.as_secs_f64()),
         uuid: Some(Bytes::copy_from_slice(&update.uuid.to_bytes())),
-        container_status: is_from_executor.then(|| {
-            container_status(
-                report,
-                constants,
-                description.as_ref().filter(|_| is_running),
-            )
-        }),
+        container_status: is_from_executor
+            .then(|| container_status(report, constants, description_if_running)),
         data: description.and_then(|description| status_data(update, description)),
         healthy: update.healthy,
         check_status: update.check_status.map(check_status),
@@ -126,8 +128,10 @@ fn status_data(update: &Update, description: v1::TaskStatus) -> Option<Bytes> {
     // `with_output` sets this state when it stores the file.
     let holds_output_file = description.state == TaskState::Finished.number();
     let is_finished = update.state == TaskState::Finished;
-    let data_suits_state = is_finished == holds_output_file;
-    if update.reason.is_none() && data_suits_state {
+    // A TASK_RUNNING update may be sent after the output file was stored, and a task may finish without an output
+    // file. In both cases the description holds the data for the other state, which must be left out.
+    let is_data_for_this_state = is_finished == holds_output_file;
+    if update.reason.is_none() && is_data_for_this_state {
         description.data
     } else {
         None
@@ -219,6 +223,7 @@ pub(crate) fn for_operator(
     {
         return status;
     }
+    // This report is never sent. It only passes the task's ids, container and description to `build_status`.
     let report = Report {
         report_seq: task.report_seq,
         id: task.launch.id.clone(),
@@ -247,6 +252,8 @@ pub(crate) fn last_acknowledged(
 ) -> Option<v1::TaskStatus> {
     let update = task.last_acknowledged()?;
     let mut status = for_operator(&update, task, constants, durable.agent_id.as_ref());
+    // The agent keeps neither the UUID nor the time of an acknowledged update. The start of the task, if it has
+    // started, is used as the time.
     status.uuid = None;
     status.timestamp = task.started.map(|started| started.as_secs_f64());
     if !task.launch.is_run_by_agent() {

@@ -1,4 +1,8 @@
-//! Creation and removal of sandbox directories, with their mode and owner, safe against planted links.
+//! Creation and removal of sandbox directories, and the permissions that let the users in a container read them.
+//!
+//! The agent names a sandbox by a trusted directory, `base`, and a path relative to it. Tasks may have planted symlinks
+//! below `base`, so creation and removal follow none that leads out of it. [`make`] and [`create_if_missing`] create a
+//! sandbox with its parent directories and its owner. The methods of [`SandboxMode`] create only a single directory.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -40,15 +44,20 @@ impl FromStr for SandboxMode {
 
 impl SandboxMode {
     /// Creates one directory with this mode, regardless of the umask. It is never more permissive in between.
-    pub(crate) fn create(self, base: &Dir, within: &Path) -> io::Result<()> {
-        base.create_dir_with(within, DirBuilder::new().mode(self.0))?;
-        base.set_permissions(within, cap_std::fs::PermissionsExt::from_mode(self.0))
+    pub(crate) fn create(self, base: &Dir, relative_path: &Path) -> io::Result<()> {
+        base.create_dir_with(relative_path, DirBuilder::new().mode(self.0))?;
+        base.set_permissions(
+            relative_path,
+            cap_std::fs::PermissionsExt::from_mode(self.0),
+        )
     }
 
     /// Creates one directory with this mode, but leaves an existing directory unchanged.
-    pub(crate) fn create_if_missing(self, base: &Dir, within: &Path) -> io::Result<()> {
-        match self.create(base, within) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && base.is_dir(within) => {
+    pub(crate) fn create_if_missing(self, base: &Dir, relative_path: &Path) -> io::Result<()> {
+        match self.create(base, relative_path) {
+            Err(error)
+                if error.kind() == io::ErrorKind::AlreadyExists && base.is_dir(relative_path) =>
+            {
                 Ok(())
             }
             result => result,
@@ -56,24 +65,21 @@ impl SandboxMode {
     }
 }
 
-/// Creates the directory `within` in `base`, owned by the given user and group, if any. An existing directory is an
-/// error, see [`create_if_missing`].
-///
-/// Only the agent can have put `base` in place. Below it, a task may have planted symlinks: none is followed out of
-/// `base`.
+/// Creates the directory `relative_path` in `base`, owned by the given user and group, if any. An existing directory is
+/// an error, see [`create_if_missing`].
 ///
 /// # Errors
 /// Any I/O error. Nothing is left behind then.
 pub(crate) fn make(
     base: &Path,
-    within: &Path,
+    relative_path: &Path,
     owner: Option<(u32, u32)>,
     mode: SandboxMode,
 ) -> io::Result<()> {
-    let base = open_base_and_create_parents(base, within)?;
-    mode.create(&base, within)?;
-    set_owner(&base, within, owner).or_else(|error| {
-        remove_within(&base, within)?;
+    let base = open_base_and_create_parents(base, relative_path)?;
+    mode.create(&base, relative_path)?;
+    set_owner(&base, relative_path, owner).or_else(|error| {
+        remove_within(&base, relative_path)?;
         Err(error)
     })
 }
@@ -84,18 +90,20 @@ pub(crate) fn make(
 /// Any I/O error. The directory may be there.
 pub(crate) fn create_if_missing(
     base: &Path,
-    within: &Path,
+    relative_path: &Path,
     owner: Option<(u32, u32)>,
     mode: SandboxMode,
 ) -> io::Result<()> {
-    let base = open_base_and_create_parents(base, within)?;
-    mode.create_if_missing(&base, within)?;
-    set_owner(&base, within, owner)
+    let base = open_base_and_create_parents(base, relative_path)?;
+    mode.create_if_missing(&base, relative_path)?;
+    set_owner(&base, relative_path, owner)
 }
 
-/// Lets every user inside a container read its sandbox as the sandbox's group can. `runs`, the directory above the
-/// sandbox, keeps the machine's other users out instead: a path through a bind mount does not pass the directories above
-/// its source (path_resolution(7)).
+/// Lets every user inside a container read its sandbox, without exposing it to the other users of the machine.
+///
+/// The sandbox becomes readable by everyone, while its parent directory, `runs`, is restricted to the agent and the
+/// sandbox's group. Users of the machine have to pass through `runs`, and are stopped there. Users in the container
+/// reach the sandbox through a bind mount, which bypasses the directories above it (path_resolution(7)).
 ///
 /// A supplementary group for the container would not do, because many entry points drop it when they switch user.
 ///
@@ -141,13 +149,13 @@ fn close_to_other_users(sandbox: &fs::DirEntry) -> io::Result<()> {
     fs::set_permissions(sandbox.path(), Permissions::from_mode(mode))
 }
 
-/// Removes the directory `within` of `base`. A missing one is no error.
+/// Removes the directory `relative_path` of `base`. A missing one is no error.
 ///
 /// # Errors
 /// Any I/O error.
-pub(crate) fn remove(base: &Path, within: &Path) -> io::Result<()> {
+pub(crate) fn remove(base: &Path, relative_path: &Path) -> io::Result<()> {
     let result = Dir::open_ambient_dir(base, ambient_authority())
-        .and_then(|base| remove_within(&base, within));
+        .and_then(|base| remove_within(&base, relative_path));
     ignore_not_found(result)
 }
 
@@ -158,29 +166,32 @@ fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-fn remove_within(base: &Dir, within: &Path) -> io::Result<()> {
-    let name = within.file_name().ok_or(io::ErrorKind::InvalidInput)?;
-    match within
+fn remove_within(base: &Dir, relative_path: &Path) -> io::Result<()> {
+    let name = relative_path
+        .file_name()
+        .ok_or(io::ErrorKind::InvalidInput)?;
+    let path_in_errors = relative_path;
+    match relative_path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())
     {
-        Some(parent) => removal::remove_in(base.open_dir(parent)?, name, within),
-        None => removal::remove_in(base, name, within),
+        Some(parent) => removal::remove_in(base.open_dir(parent)?, name, path_in_errors),
+        None => removal::remove_in(base, name, path_in_errors),
     }
 }
 
-/// Opens `base`, and creates the parents of `within` in it.
-fn open_base_and_create_parents(base: &Path, within: &Path) -> io::Result<Dir> {
+/// Opens `base`, and creates the parents of `relative_path` in it.
+fn open_base_and_create_parents(base: &Path, relative_path: &Path) -> io::Result<Dir> {
     let base = Dir::open_ambient_dir(base, ambient_authority())?;
-    if let Some(parent) = within.parent() {
+    if let Some(parent) = relative_path.parent() {
         files::create_traversable_in(&base, parent)?;
     }
     Ok(base)
 }
 
-fn set_owner(base: &Dir, within: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
+fn set_owner(base: &Dir, relative_path: &Path, owner: Option<(u32, u32)>) -> io::Result<()> {
     match owner {
-        Some(owner) => files::chown_directory(&base.open_dir(within)?, owner),
+        Some(owner) => files::chown_directory(&base.open_dir(relative_path)?, owner),
         None => Ok(()),
     }
 }
@@ -199,13 +210,13 @@ mod tests {
         for path in [&base, &outside] {
             std::fs::create_dir(path).expect("a folder");
         }
-        let within = Path::new("containers/one");
+        let relative_path = Path::new("containers/one");
         let mode = SandboxMode::default();
-        make(&base, within, None, mode).expect("made");
-        let again = make(&base, within, None, mode).expect_err("it is there");
+        make(&base, relative_path, None, mode).expect("made");
+        let again = make(&base, relative_path, None, mode).expect_err("it is there");
         assert_eq!(again.kind(), io::ErrorKind::AlreadyExists);
-        create_if_missing(&base, within, None, mode).expect("it is there");
-        let metadata = base.join(within).metadata().expect("it is there");
+        create_if_missing(&base, relative_path, None, mode).expect("it is there");
+        let metadata = base.join(relative_path).metadata().expect("it is there");
         assert_eq!(metadata.mode() & 0o777, 0o750);
         symlink(&outside, base.join("link")).expect("a link");
         for way in [make, create_if_missing] {
@@ -214,8 +225,8 @@ mod tests {
         remove(&base, Path::new("link/one")).expect_err("it leads out");
         assert_eq!(std::fs::read_dir(&outside).expect("a folder").count(), 0);
         for _ in 0..2 {
-            remove(&base, within).expect("gone");
+            remove(&base, relative_path).expect("gone");
         }
-        assert!(!base.join(within).exists());
+        assert!(!base.join(relative_path).exists());
     }
 }

@@ -52,6 +52,8 @@ pub(crate) async fn read(
     };
     let content_type = head.headers.get(CONTENT_TYPE);
     let is_stream = content_type.is_some_and(|it| it == APPLICATION_RECORDIO);
+    // `limited_by` names the source of the size limit in the error message. `layout` describes the fields of the
+    // expected call, and is used to estimate how much memory the body will take once it is decoded.
     let (bytes_max, limited_by, layout) = match RoutePolicy::for_path(head.uri.path()) {
         // A stream is passed on unread; its records have limits of their own.
         RoutePolicy::AgentApi if is_stream => {

@@ -106,7 +106,8 @@ impl Guard {
                 return Ok(());
             }
             RoutePolicy::Endpoint(realm) => self.access.admit(head, realm).await?,
-            // The leader reads the statistics to scale apps. It knows all tasks anyway.
+            // The leader reads the statistics to scale apps. A master, identified by its TLS certificate, gets the
+            // default `Caller`, which no ACL restricts. That is safe because a master knows all tasks anyway.
             RoutePolicy::EndpointWithAcl(_, "/monitor/statistics") if is_master(head) => {
                 Caller::default()
             }

@@ -44,15 +44,17 @@ pub(super) async fn version(Query(parameters): Query<Parameters>) -> HttpResult 
     json_response(&parameters, &version::version())
 }
 
+/// Returns the Prometheus metrics, after refreshing the two kinds that are read from files: the task output that was
+/// dropped, and the resource usage of each role.
 pub(super) async fn metrics(State(operator): State<Arc<OperatorContext>>) -> impl IntoResponse {
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     let context = Arc::clone(&operator.context);
-    let roles = operator.run_blocking(move || {
+    let file_reads = operator.run_blocking(move || {
         count_dropped_output(&context.paths.dropped_output());
         context.isolation.usage_by_role()
     });
     // The other metrics are served even if these are unavailable.
-    let roles = roles.await.unwrap_or_default();
+    let roles = file_reads.await.unwrap_or_default();
     let mut gauges = Gauges::new(metrics::METRICS);
     let memory = roles
         .iter()
@@ -67,7 +69,8 @@ pub(super) async fn metrics(State(operator): State<Arc<OperatorContext>>) -> imp
     ([(header::CONTENT_TYPE, content_type)], text)
 }
 
-/// Copies the shims' counters of dropped output into the metrics. Blocks.
+/// Copies the counts of dropped `stdout` and `stderr` bytes into the metrics. The *shims*, the processes that supervise
+/// the commands of tasks, keep these counts in `file`. Blocks.
 fn count_dropped_output(file: &Path) {
     for (cause, name) in DropCause::ALL.into_iter().zip(DropCause::NAMES) {
         let total =
@@ -161,6 +164,7 @@ pub(super) async fn containers(
     json_response(&parameters, &json!(containers))
 }
 
+/// Serves `/monitor/statistics`, which has the entries of `/containers` without their container ids and statuses.
 pub(super) async fn statistics(
     caller: Caller,
     State(operator): State<Arc<OperatorContext>>,
@@ -225,7 +229,7 @@ impl OperatorContext {
         self.with_cgroup_usage(containers).await
     }
 
-    /// Adds the containers' cgroup usage.
+    /// Adds the resource usage that cgroups report, both for the agent's own containers and for Docker containers.
     pub(super) async fn with_cgroup_usage(
         &self,
         mut containers: Vec<container_stats::ContainerStats>,

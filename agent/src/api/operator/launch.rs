@@ -111,6 +111,7 @@ pub(super) async fn launch(
     client: &Client,
     call: LaunchCall,
 ) -> Result<LaunchOutcome, HttpError> {
+    // Validate the fields of the call.
     let field = call.field;
     let name = ContainerName::from_wire(&format!("{field}.container_id"), &call.id)?;
     if call.must_be_nested && !name.is_nested() {
@@ -120,8 +121,9 @@ pub(super) async fn launch(
     let command = call
         .command
         .ok_or_else(|| HttpError::bad_request(format!("'{field}.command' is missing")))?;
-    let invalid = |error| HttpError::bad_request(format!("'{field}.command' is invalid: {error}"));
-    validate::task::command(&command).map_err(invalid)?;
+    let invalid_command =
+        |error| HttpError::bad_request(format!("'{field}.command' is invalid: {error}"));
+    validate::task::command(&command).map_err(invalid_command)?;
     let terminal = parse_container_info(field, call.container.as_ref())?;
     let is_session = call.output.is_some();
     if !command.uris.is_empty() && name.is_nested() {
@@ -131,13 +133,16 @@ pub(super) async fn launch(
         );
         return Err(HttpError::bad_request(message));
     }
-    let invalid = |error: &dyn std::fmt::Display| {
+    let invalid_resources = |error: &dyn std::fmt::Display| {
         HttpError::bad_request(format!("'{field}.resources' is invalid: {error}"))
     };
     let resources = regency_wire::resources::from_wire(&call.resources)
-        .map_err(|error| invalid(&error))?
+        .map_err(|error| invalid_resources(&error))?
         .resources;
-    let resources_json = serde_json::to_string(&call.resources).map_err(|error| invalid(&error))?;
+    let resources_json =
+        serde_json::to_string(&call.resources).map_err(|error| invalid_resources(&error))?;
+
+    // Check that the client may launch this container, and decide where it runs.
     let view = operator.view().await?;
     let operation = if is_session {
         Operation::LaunchSession
@@ -153,9 +158,11 @@ pub(super) async fn launch(
     };
     authorization.authorize()?;
     let docker = docker_session::docker_ancestor(operator, &view, &name);
-    let docker_ancestor = docker.as_ref().map(|(ancestor, _)| ancestor);
+    let docker_ancestor = docker.as_ref().map(|(ancestor_name, _)| ancestor_name);
     let placement =
         authorize_placement(&authorization, field, &command, is_session, docker_ancestor)?;
+
+    // Choose the standard streams of the container, and launch it.
     let io = match (terminal, is_session) {
         (Some((rows, columns)), _) => Io::Terminal {
             rows,
@@ -180,7 +187,9 @@ pub(super) async fn launch(
         output: call.output,
     };
     match docker {
-        Some((_, parent)) => docker_session::launch(operator, &parent, request).await,
+        Some((_, docker_container)) => {
+            docker_session::launch(operator, &docker_container, request).await
+        }
         None => Ok(operator.containers.launch(request).await?),
     }
 }
@@ -212,7 +221,7 @@ fn authorize_placement(
             ));
         }
         authorization.authorize_as_task()?;
-        // This is a placeholder, which `docker_session::launch` replaces.
+        // This value is not used: `docker_session::launch` replaces it with the placement of the Docker client.
         return Ok(Placement::Standalone);
     }
     let enclosing = parent_container(authorization.operator, authorization.view, &parent)?;
@@ -324,9 +333,10 @@ fn parent_container(
         config: ContainerConfig {
             environment: spec.environment,
             owner: spec.owner,
+            // The working directory is `within`, relative to `base`, so here it is the sandbox itself.
             base: spec.sandbox,
             within: ".".into(),
-            // The directory is the task's sandbox, and is not removed with a nested container.
+            // The sandbox belongs to the task, so it must not be removed together with a nested container.
             own: false,
         },
         process: running.process,

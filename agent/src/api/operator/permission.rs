@@ -7,6 +7,8 @@
 //! A client is an operator, whom the ACLs restrict, or an executor, whose token is valid for the containers nested in
 //! its own. A *standalone* container has no parent and belongs to no executor.
 //!
+//! The *top-level* container is the root of a tree of nested containers.
+//!
 //! A *session* is a nested container that lasts as long as the client's connection.
 
 use std::sync::Arc;
@@ -78,25 +80,25 @@ pub(super) fn require_operator(client: &Client) -> Result<&Caller, HttpError> {
 /// Completes when the client loses the right to the `operation` that opened its stream. Never completes for an
 /// executor, whose token lasts as long as its containers.
 pub(super) fn wait_until_revoked(
-    operator: &Arc<OperatorContext>,
+    context: &Arc<OperatorContext>,
     client: &Client,
     operation: Operation,
     name: ContainerName,
 ) -> impl Future<Output = ()> + use<> {
-    let operator = Arc::clone(operator);
+    let context = Arc::clone(context);
     let client = client.clone();
     async move {
         let Client::Operator(caller) = client else {
             return std::future::pending().await;
         };
-        let operator = &*operator;
+        let context = &*context;
         let name = &name;
         let is_allowed = move |caller| async move {
-            let Ok(view) = operator.view().await else {
+            let Ok(view) = context.view().await else {
                 return false;
             };
             let request = AuthorizationRequest {
-                operator,
+                operator: context,
                 view: &view,
                 client: &Client::Operator(caller),
                 operation,
@@ -112,6 +114,7 @@ pub(super) fn wait_until_revoked(
 
 /// An operation on a container, with the client that requests it.
 pub(super) struct AuthorizationRequest<'a> {
+    /// The shared state of the agent's operator API. The sender of the request is `client`.
     pub(super) operator: &'a OperatorContext,
     pub(super) view: &'a View,
     pub(super) client: &'a Client,
@@ -153,7 +156,7 @@ impl AuthorizationRequest<'_> {
         if caller.is_allowed_for_all_objects(action) {
             return Ok(());
         }
-        Ok(caller.authorize(action, Some(&self.outermost_user()))?)
+        Ok(caller.authorize(action, Some(&self.top_level_user()))?)
     }
 
     /// Only the masters know the names of a task's secrets, and check the right to each. A call that could expose them,
@@ -173,23 +176,24 @@ impl AuthorizationRequest<'_> {
         Ok(())
     }
 
-    /// Authorizes the user of a session in a Docker container, which is always its task's.
+    /// Checks that the client may open a session as the task's user. A session in a Docker container cannot name
+    /// another user, so this check takes the place of `authorize_user` there.
     pub(super) fn authorize_as_task(&self) -> Result<(), HttpError> {
         Ok(require_operator(self.client)?.authorize(
             Action::LaunchNestedContainerSessionsAsUser,
-            Some(&self.outermost_user()),
+            Some(&self.top_level_user()),
         )?)
     }
 
     /// The user of the top-level container: that of its executor, or else the one that it runs as.
-    fn outermost_user(&self) -> String {
-        match self.outermost_executor() {
+    fn top_level_user(&self) -> String {
+        match self.top_level_executor() {
             Some((framework, executor)) => user_or_default(executor.user(), &framework),
             None => user_name(self.operator.containers.uid_of_root(self.name)),
         }
     }
 
-    /// Whether the outermost container runs a task of an app or job that has secrets.
+    /// Whether the top-level container runs a task of an app or job that has secrets.
     fn has_stored_secrets(&self) -> bool {
         let mut launches = self.view.durable.tasks.values().map(|it| &it.launch);
         launches.any(|launch| {
@@ -205,7 +209,8 @@ impl AuthorizationRequest<'_> {
         })
     }
 
-    /// Authorizes the user of a nested container: the one that its command names, or else its parent's.
+    /// Determines the user of a new nested container, and checks that the client may run commands as that user. It is
+    /// the user that the command names, or else that of the parent container.
     pub(super) fn authorize_user(
         &self,
         command: &v1::CommandInfo,
@@ -216,6 +221,7 @@ impl AuthorizationRequest<'_> {
         self.authorize_running_as(&user)
     }
 
+    /// Checks that the client may run a nested container or session as `user`.
     fn authorize_running_as(&self, user: &str) -> Result<(), HttpError> {
         match self.client {
             Client::Operator(caller) => {
@@ -255,8 +261,8 @@ impl AuthorizationRequest<'_> {
         )))
     }
 
-    /// The executor of the outermost container, unless the container is standalone or its executor is forgotten.
-    fn outermost_executor(&self) -> Option<(v1::FrameworkInfo, Executor)> {
+    /// The executor of the top-level container, unless the container is standalone or its executor is forgotten.
+    fn top_level_executor(&self) -> Option<(v1::FrameworkInfo, Executor)> {
         let mut frameworks = model::frameworks(self.view, &self.operator.paths).into_values();
         frameworks.find_map(|framework| {
             let mut executors = framework.executors.into_iter().chain(framework.completed);
@@ -266,13 +272,13 @@ impl AuthorizationRequest<'_> {
         })
     }
 
-    /// Returns the executor of the outermost container, if it runs, `claims` name it, and the container is nested in
+    /// Returns the executor of the top-level container, if it runs, `claims` name it, and the container is nested in
     /// the executor's.
     fn authorize_executor_token(
         &self,
         claims: &Claims,
     ) -> Result<(v1::FrameworkInfo, Executor), HttpError> {
-        let entry = self.outermost_executor().filter(|(_, executor)| {
+        let entry = self.top_level_executor().filter(|(_, executor)| {
             self.name.is_nested()
                 && executor.process.is_some()
                 && Claims::new(&executor.id, executor.container) == *claims

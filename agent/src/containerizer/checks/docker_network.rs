@@ -69,9 +69,11 @@ impl ContainerNetwork {
             .and_then(|text| InspectedContainer::read(text).ok());
         let inspection = match recorded.filter(|it| it.phase == Phase::Running) {
             Some(inspection) => inspection,
-            // The output of `docker inspect` is saved when a container starts, but a full disk may leave that file empty.
-            // A task that is not in Docker has no spec either, and uses the agent's network.
+            // The output of `docker inspect` is saved when a container starts, but a full disk may leave that file
+            // empty. In that case the container is inspected again.
             None => {
+                // Only a Docker task has a spec file that describes its container. Any other task uses the agent's
+                // network, so the result for it is `None`.
                 let spec = docker::read_spec(&folder).await?;
                 tracing::info!(container = %spec.container, "check waits for a Docker inspection");
                 wait_until_running(&spec.container, || inspect(&spec), INSPECTION_PAUSE).await
@@ -81,6 +83,8 @@ impl ContainerNetwork {
         let access = match open_foreign_namespace(inspection.pid?) {
             Ok(Some(namespace)) => NetworkAccess::Namespace(Arc::new(namespace)),
             Ok(None) => return None,
+            // The namespace cannot be opened, for example because the agent does not run as root. Checks then connect
+            // to the container's IP address.
             Err(_) => NetworkAccess::Address(address?),
         };
         let folder = folder.path().to_owned();
@@ -123,6 +127,7 @@ impl ContainerNetwork {
         let addresses = reqwest::Url::parse(url)?.socket_addrs(|| None)?;
         let to = *addresses.first().context("no address")?;
         let path = self.folder.join(format!("check-{}", to.port()));
+        // Remove any socket that an earlier relay has left at this path. Otherwise `bind` would fail.
         match std::fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
             _ => {}

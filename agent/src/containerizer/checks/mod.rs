@@ -1,7 +1,8 @@
 //! Checks and health checks of running tasks.
 //!
-//! This module runs the probes periodically and reports their results; the state machine decides what follows. The
-//! agent runs them itself, so they pause while it is down and resume after its restart.
+//! A *probe* is one attempt of a check: a command, an HTTP request or a TCP connection. This module runs the probes
+//! periodically and reports their results to the agent's state machine, which decides what follows. The agent runs the
+//! probes itself, so they pause while it is down and resume after its restart.
 //!
 //! * `plan`: probes and their schedule, parsed from a `TaskInfo`.
 //! * `probe`: one attempt. `route`: HTTP and TCP connections to the task. `docker_network`: the same into a container's
@@ -109,9 +110,10 @@ impl Checks {
         }
         let task = TaskInfo::decode(launch.task_info.clone());
 
+        // The outer error is from decoding the `TaskInfo`, and the inner one from parsing its checks. Neither is
+        // expected, because a launch whose checks cannot be read is never started.
         let plans = match task.map(|task| CheckPlans::for_task(&task)) {
             Ok(Ok(plans)) => plans,
-            // A launch whose checks cannot be read is never started.
             Ok(Err(error)) => {
                 let error = error.to_string();
                 return tracing::error!(launch = %launch.id, error, "cannot start check");
@@ -157,7 +159,10 @@ impl Checks {
     }
 }
 
-/// Probes periodically, until dropped or the receiver of `events` is gone.
+/// Runs one check of a task that has already run for `age`.
+///
+/// It waits for the rest of the initial delay, and prepares the command and the network route once. Then it probes and
+/// reports periodically, until the future is dropped or the receiver of `events` is gone.
 async fn run_check_loop(
     context: Arc<LaunchContext>,
     clients: HttpClients,
@@ -179,6 +184,8 @@ async fn run_check_loop(
                 Ok(spec) => Some(spec),
                 Err(error) => {
                     tracing::warn!(launch = %id, error = format!("{error:#}"), "cannot run check");
+                    // The loop still runs. Without a command every probe ends in an error, which a health check reports
+                    // as a failure.
                     None
                 }
             }
@@ -198,6 +205,7 @@ async fn run_check_loop(
             return tracing::warn!(launch = %id, error, "cannot check a container");
         }
     };
+
     loop {
         let probing = probe::probe(
             &plan.probe,
@@ -208,7 +216,8 @@ async fn run_check_loop(
         );
         let (probe_result, explanation) = await_probe(probing, plan.timeout, &id).await;
         let has_passed = probe_result.is_some_and(ProbeResult::is_healthy);
-        // `docker exec` also fails when the daemon does, which says nothing about the task.
+        // In Docker the command runs through `docker exec`, which also fails when the daemon is down. A failure
+        // therefore counts only if Docker confirms that the container is running.
         if !has_passed && let Some(docker) = &docker_spec {
             let is_container_running = docker::checks::is_container_running(docker).await;
             // A command that timed out may still run in the container.

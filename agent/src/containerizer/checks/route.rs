@@ -110,11 +110,13 @@ impl ProbeRoute {
             .with_context(|| format!("cannot connect to {to} ({error}), nor to {host}"))
     }
 
-    /// The status of the answer. The body is of no interest; dropping the answer closes the connection.
+    /// Sends a GET request to `url`, which is on loopback, and returns the HTTP status. If there is no answer, an
+    /// external check repeats the request at its fallback host. The body is not read; dropping the answer closes the
+    /// connection.
     pub(super) async fn get(&self, url: &str) -> anyhow::Result<u16> {
         let clients = &self.clients;
         let mut url = Url::parse(url)?;
-        let mut context = format!("no answer of {url}");
+        let mut failure_message = format!("no answer of {url}");
         let port = url.port_or_known_default().unwrap_or_default();
         let send = |client: &Client, url: &Url| {
             if self.is_external {
@@ -126,21 +128,25 @@ impl ProbeRoute {
                 client.get(url.clone()).send()
             }
         };
-        let direct = if self.is_external {
+        let direct_client = if self.is_external {
             &clients.external
         } else {
             &clients.following_redirects
         };
-        let loopback_client = self.relay.as_ref().map_or(direct, |relay| &relay.client);
+        // A container's loopback can be reached only through the relay, whereas the fallback host is reached directly.
+        let loopback_client = self
+            .relay
+            .as_ref()
+            .map_or(direct_client, |relay| &relay.client);
         let mut answer = send(loopback_client, &url).await;
         if answer.is_err()
             && let Some(host) = self.fallback_host()
         {
             url.set_host(Some(&url_host(&host)))?;
-            context = format!("{context}, nor of {url}");
-            answer = send(direct, &url).await;
+            failure_message = format!("{failure_message}, nor of {url}");
+            answer = send(direct_client, &url).await;
         }
-        Ok(answer.context(context)?.status().as_u16())
+        Ok(answer.context(failure_message)?.status().as_u16())
     }
 }
 

@@ -64,7 +64,8 @@ impl Watcher {
         let mut tracker = ReportTracker::new(client.status.report(), Instant::now());
         let mut last_process = None;
         loop {
-            let poll = client.query(&Request::default()).await;
+            let status_request = Request::default();
+            let poll = client.query(&status_request).await;
             if let Ok(response) = &poll
                 && last_process != Some(response.instance)
             {
@@ -108,18 +109,20 @@ impl Watcher {
             if let Err(error) = record::write(self.context.paths.discovery(), ports).await {
                 tracing::warn!(%error, "cannot store the status of discovery");
             }
-            // The request wakes the agent's event loop, which sends the change to the masters.
+            // The snapshot that this returns is not needed. Requesting it wakes the agent's event loop, which then
+            // sends the changed report to the masters.
             self.request_view().await;
         }
     }
 
     /// Whether any task has upstreams.
     async fn any_task_has_upstreams(&self) -> bool {
-        // `is_known_unneeded` saves decoding all tasks at each poll, and the launch of a task with upstreams clears it.
-        // It is set before the search, because setting it afterwards could undo the clearing by a concurrent launch.
+        // This flag caches the answer "no", so that the tasks are not decoded at each poll. The launch of a task with
+        // upstreams clears it. It is set before the search, and cleared again if the search finds such a task.
+        // Otherwise a launch during the search could have its change to the flag overwritten.
         let is_known_unneeded = &self.context.discovery.is_known_unneeded;
-        let was_known_unneeded = is_known_unneeded.swap(true, Ordering::SeqCst);
-        if was_known_unneeded {
+        let has_cached_answer = is_known_unneeded.swap(true, Ordering::SeqCst);
+        if has_cached_answer {
             return false;
         }
         let is_needed = self.active_tasks().await.any(|task| has_upstreams(&task));

@@ -32,20 +32,26 @@ pub(crate) async fn watch(
     view_requests: mpsc::Sender<ViewRequest>,
 ) {
     let mut collector = OrphanCollector::default();
+    // `None` until a poll has succeeded. A daemon that has never responded does not get the delay of `FAULT_AFTER`.
     let mut last_reachable_at: Option<Instant> = None;
     loop {
         let poll = poll_daemon(&context, &docker, &mut collector, &view_requests).await;
         record_reachability(&docker, &poll);
         let is_outage_long = last_reachable_at.is_none_or(|at| at.elapsed() >= FAULT_AFTER);
+        // Only an agent with `--docker-required` stops taking tasks. A cause of `None` clears the fault.
         let cause = match &poll {
             Err(error) if is_outage_long && docker.is_required => Some(error.to_string()),
             _ => None,
         };
         context.faults.set(Fault::DockerUnreachable, cause);
         let polled_at = Instant::now();
+        // After a failed poll, this is the pause before the next poll. Otherwise it is the pause before the first
+        // probe.
         tokio::time::sleep(PROBE_INTERVAL).await;
         if poll.is_ok() {
             probe_until_poll_is_due(&docker, polled_at).await;
+            // If a probe has just failed, the outage is counted from now, because the daemon was reachable at the check
+            // before it.
             last_reachable_at = Some(Instant::now());
         }
     }
@@ -60,6 +66,8 @@ async fn probe_until_poll_is_due(docker: &Docker, polled_at: Instant) {
     }
 }
 
+/// Removes the predecessors unless that is already done, and then the orphaned containers. The calls that this takes
+/// also show whether the daemon is reachable.
 async fn poll_daemon(
     context: &LaunchContext,
     docker: &Docker,
@@ -68,7 +76,8 @@ async fn poll_daemon(
 ) -> Result<(), CallError> {
     if !docker.predecessors_removed.initialized() {
         remove_predecessors(context, docker).await?;
-        // This is the only place that sets it.
+        // This wakes the parts of the agent that wait for the removal. It cannot fail, because nothing else sets the
+        // cell.
         let _ = docker.predecessors_removed.set(());
     }
     collector.collect(context, docker, view_requests).await

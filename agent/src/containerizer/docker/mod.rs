@@ -92,6 +92,7 @@ impl Docker {
     /// # Errors
     /// When the client is not found. The daemon may start later.
     pub(crate) fn new(flags: &AgentFlags, memory_bytes: u64) -> anyhow::Result<Option<Arc<Self>>> {
+        // These settings come from the agent's general flags and environment; those of the Docker flags follow below.
         let limit_rules = LimitRules {
             memory_bytes,
             is_cpu_limited: flags.isolation.cgroups_enable_cfs,
@@ -142,11 +143,13 @@ impl Docker {
 
     /// Returns the resource usage of the container of the shim in `folder`, while it runs. Blocks.
     pub(crate) fn usage(&self, folder: &Path) -> Option<ResourceStatistics> {
-        let cgroups = recorded_inspection(folder)?.cgroups()?;
-        Some(isolation::cgroup_usage(&self.cgroups, &cgroups))
+        let mount_point = &self.cgroups;
+        let container_cgroups = recorded_inspection(folder)?.cgroups()?;
+        Some(isolation::cgroup_usage(mount_point, &container_cgroups))
     }
 
-    /// The parent cgroup of new containers, if they share CPU with other tasks of this agent.
+    /// The configured `cgroup_parent`, if it applies to new containers: it is not empty, and the `cgroups/cpu` isolator
+    /// is in force, so that they share CPU with the other tasks of this agent.
     fn cgroup_parent(&self, context: &LaunchContext) -> Option<&str> {
         let shares_cpu =
             context.isolation.has(Isolator::CgroupsCpu) && !self.cgroup_parent.is_empty();

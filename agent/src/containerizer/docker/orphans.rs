@@ -41,10 +41,11 @@ pub(super) struct OrphanCollector {
     containers: BTreeMap<String, TrackedContainer>,
 }
 
-/// Removes the containers that an agent of another epoch left on this work directory or address.
+/// Removes the containers that an agent of another epoch left on this work directory or address. If
+/// `--docker-kill-orphans` is off, the containers are only listed, which has no effect unless the daemon fails.
 ///
 /// # Errors
-/// If one of them may still run.
+/// If the daemon does not answer, or a running container cannot be removed.
 pub(super) async fn remove_predecessors(
     context: &LaunchContext,
     docker: &Docker,
@@ -66,6 +67,7 @@ pub(super) async fn remove_predecessors(
                 (Some(own_network), Some(other_network)) => own_network != other_network,
                 _ => false,
             };
+            // The epoch is checked again, because `own_ids` lacks any container that was created after that listing.
             let is_of_predecessor =
                 container.labels.get(EPOCH) != Some(&epoch) && !is_in_other_network;
             if !is_of_predecessor {
@@ -101,8 +103,8 @@ impl OrphanCollector {
             None => true,
             Some(tracked) => tracked.was_unneeded && tracked.ended_at.is_none(),
         };
-        let stale_ids: Vec<&String> = ids.iter().filter(needs_inspection).collect();
-        match inspect_all(client, &stale_ids).await {
+        let ids_to_inspect: Vec<&String> = ids.iter().filter(needs_inspection).collect();
+        match inspect_all(client, &ids_to_inspect).await {
             Ok(containers) => containers.into_iter().for_each(|it| self.track(it)),
             // A container may have been removed since the list was made.
             Err(error) => {
@@ -115,7 +117,7 @@ impl OrphanCollector {
         let (request, view) = oneshot::channel();
         let is_sent = view_requests.send(request).await.is_ok();
         let Some(view) = view.await.ok().filter(|_| is_sent) else {
-            // The agent ends.
+            // The request could not be sent, or was dropped without a response. Both mean that the agent is stopping.
             return Ok(());
         };
         let needed = needed_containers(&view.durable);

@@ -4,7 +4,8 @@
 //! * [`visible`]: the variables and options that give them to a container.
 //!
 //! Each task and executor has a *claim* in the table. It waits until it has an *assignment*: its devices, or the reason
-//! why it gets none. If a task of a group asks for no GPUs, the claim of its executor is effective for it.
+//! why it gets none. A task in a task group that requests no GPUs itself uses those of its executor. The *effective
+//! claim* of such a task is therefore the executor's claim; for any other container it is its own.
 
 mod record;
 mod table;
@@ -54,7 +55,7 @@ impl GpuAllocator {
         Ok(Self { paths, table })
     }
 
-    /// Takes over the devices of the containers that an earlier run of the agent left `running`. Blocks.
+    /// Takes over the devices of the containers that an earlier run of the agent left `running`. Blocks on file I/O.
     ///
     /// # Errors
     /// When the devices of a running container are unknown.
@@ -70,7 +71,7 @@ impl GpuAllocator {
         result
     }
 
-    /// Frees the devices of ended containers, and assigns devices to waiting ones. Blocks.
+    /// Frees the devices of ended containers, and assigns devices to waiting ones. Blocks on file I/O.
     pub(crate) fn assign(&self, durable: &DurableState) {
         self.update(durable, |table| {
             for container in table.unassigned_containers() {
@@ -117,6 +118,7 @@ impl GpuAllocator {
         let mut table = self.table.subscribe();
         let decision = table.wait_for(|table| {
             let claim = table.effective_claim(container);
+            // A claim is dropped when its container ends, and then there is nothing left to wait for.
             claim.is_none_or(|claim| claim.assignment.is_some())
         });
         if tokio::time::timeout(limit, decision).await.is_err() {

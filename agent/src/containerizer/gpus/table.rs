@@ -125,8 +125,9 @@ impl GpuTable {
         for (id, executor) in durable.executors.iter().filter(|(_, it)| !it.is_ended()) {
             let old_claim = old_claims.remove(&executor.container);
             let mut claim = old_claim.unwrap_or_else(|| GpuClaim::for_executor(id, executor));
-            // An executor must be started with the devices of its first task too. The masters send that task in a later
-            // command, so it has not arrived while the executor's launch is the last command that the agent has received.
+            // An executor must be started with the devices of its first task too. The masters number their commands,
+            // and launch that task with the command after the one that launched the executor. So the task is still to
+            // come while the agent's newest command has the number of the executor's launch.
             claim.awaits_first_task = durable.command_seq == executor.command_seq;
             claim.is_torn_down = executor.is_framework_gone;
             self.claims.insert(executor.container, claim);
@@ -182,7 +183,8 @@ impl GpuTable {
         let count = claim.count + tasks.map(|task| task.count).sum::<usize>();
         let free = self.free_devices_by_preference();
         // With too few free devices, the container keeps waiting.
-        Some(Ok(free.get(..count)?.to_vec()))
+        let chosen = free.get(..count)?;
+        Some(Ok(chosen.to_vec()))
     }
 
     fn free_devices_by_preference(&self) -> Vec<u32> {
@@ -194,9 +196,9 @@ impl GpuTable {
                 .filter(|device| !holders.contains_key(device)),
         );
         // Free devices that a custom executor was started with go last: its future tasks can use no others.
-        free.sort_by_cached_key(|device| {
-            self.claims.values().any(|it| it.devices().contains(device))
-        });
+        let is_visible_to_an_executor =
+            |device: &u32| self.claims.values().any(|it| it.devices().contains(device));
+        free.sort_by_cached_key(is_visible_to_an_executor);
         free
     }
 

@@ -96,7 +96,8 @@ impl CgroupDir {
         while let Some(pid) = self.read(PROCESSES)?.lines().next() {
             fs::create_dir_all(&leaf.path)
                 .with_context(|| format!("cannot make control group {}", leaf.path.display()))?;
-            // The write fails if the process has just exited, so an error counts only after the timeout.
+            // The write fails if the process has just exited, which is harmless. So errors are ignored until the
+            // timeout; then the error of the last write, if any, is reported as the cause.
             let result = leaf.write(PROCESSES, pid);
             if begun.elapsed() > EMPTY_TIMEOUT {
                 result?;
@@ -115,7 +116,7 @@ impl CgroupDir {
     /// # Errors
     /// Any I/O error.
     pub(super) fn remove_empty(&self) -> io::Result<()> {
-        remove(&self.path)
+        remove_tree(&self.path)
     }
 
     /// Enables controllers for the children of this cgroup (v2).
@@ -270,9 +271,9 @@ impl Cgroup {
         let unified = controllers
             .into_iter()
             .filter(|(_, group)| group.as_ref().is_some_and(|group| group.unified));
-        let controllers: Vec<&str> = unified.map(|(name, _)| name).collect();
+        let v2_controllers: Vec<&str> = unified.map(|(name, _)| name).collect();
         for group in self.directories() {
-            group.enable_controllers(&controllers)?;
+            group.enable_controllers(&v2_controllers)?;
         }
         let cgroup = self.child(name);
         for group in cgroup.directories() {
@@ -300,13 +301,16 @@ impl Cgroup {
     pub(super) fn remove(&self) -> anyhow::Result<()> {
         let begun = Instant::now();
         for group in self.directories() {
-            while let Err(error) = remove(&group.path) {
+            // The kernel refuses to remove a cgroup that has processes. After each refusal they are killed, and the
+            // removal is tried again.
+            while let Err(error) = remove_tree(&group.path) {
                 if begun.elapsed() > EMPTY_TIMEOUT {
                     let path = group.path.display();
                     return Err(error)
                         .with_context(|| format!("cannot remove control group {path}"));
                 }
-                // An earlier pass of the outer loop may have removed `kill_directory`, so also kill through `group`.
+                // The first kill also catches processes that are forking. The second is needed because the outer loop
+                // may have removed `kill_directory` already, in which case the first does nothing.
                 kill_group(self.kill_directory().unwrap_or(group).path.as_path());
                 kill_group(&group.path);
                 std::thread::sleep(EMPTY_INTERVAL);
@@ -317,9 +321,9 @@ impl Cgroup {
 }
 
 /// Removes a cgroup directory and its descendants. Control files need no removal.
-fn remove(path: &Path) -> io::Result<()> {
+fn remove_tree(path: &Path) -> io::Result<()> {
     for child in child_groups(path) {
-        remove(&child)?;
+        remove_tree(&child)?;
     }
     match fs::remove_dir(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

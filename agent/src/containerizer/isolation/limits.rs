@@ -1,4 +1,7 @@
 //! CPU and memory requests and limits of containers, read from task and executor descriptions and summed.
+//!
+//! The agent converts them here to the values that the kernel takes (CFS quota, memory limit and OOM score adjustment),
+//! and to the limits that it reports in a container's statistics.
 
 use std::collections::BTreeMap;
 use std::iter::Sum;
@@ -6,7 +9,7 @@ use std::iter::Sum;
 use regency_resources::{Milli, Resources};
 use regency_wire::v1;
 
-use crate::state::description::memory_bytes;
+use crate::state::description::memory_bytes as host_memory_bytes;
 
 /// The CFS period (Mesos).
 pub(super) const PERIOD_US: i64 = 100_000;
@@ -111,6 +114,29 @@ impl ResourceLimits {
             mem: amount("mem")?,
         })
     }
+
+    /// This container's OOM score adjustment on this host, by the formula of the free function [`oom_score`]. `None`
+    /// unless its memory limit exceeds its request.
+    pub(super) fn oom_score(&self) -> Option<u64> {
+        let may_use_more = self.mem.effective_limit() > Limit::Finite(self.mem.request);
+        may_use_more.then(|| oom_score(memory_limit_bytes(self.mem.request), host_memory_bytes()))
+    }
+
+    /// Adds the limits to a container's statistics. An infinite limit is reported as the size of the host (Mesos,
+    /// `containerizer.cpp`). Under a CFS quota, a container without a CPU limit is limited to its request.
+    pub(super) fn describe(&self, has_cfs_quota: bool, usage: &mut v1::ResourceStatistics) {
+        usage.cpus_soft_limit = Some(self.cpus.request.to_f64());
+        usage.cpus_limit = match self.cpus.limit {
+            None => has_cfs_quota.then_some(self.cpus.request.to_f64()),
+            Some(Limit::Finite(maximum)) => Some(maximum.to_f64()),
+            Some(Limit::Infinite) => Some(host_cpus()),
+        };
+        usage.mem_soft_limit_bytes = Some(exact_bytes(self.mem.request));
+        usage.mem_limit_bytes = match self.mem.effective_limit() {
+            Limit::Finite(maximum) => Some(exact_bytes(maximum)),
+            Limit::Infinite => Some(host_memory_bytes()).filter(|bytes| *bytes > 0),
+        };
+    }
 }
 
 /// Returns the OOM score adjustment of a container that requested `request` bytes of the host's `memory` and may use
@@ -143,32 +169,8 @@ fn exact_bytes(megabytes: Milli) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
-fn cpus_of_machine() -> f64 {
+fn host_cpus() -> f64 {
     std::thread::available_parallelism().map_or(1.0, |n| n.get() as f64)
-}
-
-impl ResourceLimits {
-    /// See [`oom_score`]; `None` if the limit does not exceed the request.
-    pub(super) fn oom_score(&self) -> Option<u64> {
-        let may_use_more = self.mem.effective_limit() > Limit::Finite(self.mem.request);
-        may_use_more.then(|| oom_score(memory_limit_bytes(self.mem.request), memory_bytes()))
-    }
-
-    /// Adds the limits to a container's statistics. An infinite limit is reported as the size of the host (Mesos,
-    /// `containerizer.cpp`). Under a CFS quota, a container without a CPU limit is limited to its request.
-    pub(super) fn describe(&self, has_cfs_quota: bool, usage: &mut v1::ResourceStatistics) {
-        usage.cpus_soft_limit = Some(self.cpus.request.to_f64());
-        usage.cpus_limit = match self.cpus.limit {
-            None => has_cfs_quota.then_some(self.cpus.request.to_f64()),
-            Some(Limit::Finite(maximum)) => Some(maximum.to_f64()),
-            Some(Limit::Infinite) => Some(cpus_of_machine()),
-        };
-        usage.mem_soft_limit_bytes = Some(exact_bytes(self.mem.request));
-        usage.mem_limit_bytes = match self.mem.effective_limit() {
-            Limit::Finite(maximum) => Some(exact_bytes(maximum)),
-            Limit::Infinite => Some(memory_bytes()).filter(|bytes| *bytes > 0),
-        };
-    }
 }
 
 fn parse_limit(name: &'static str, value: f64) -> Result<Limit, LimitError> {

@@ -4,6 +4,9 @@
 //! more level, `<inner>`, for each task. A *grant* is the resources of one task or executor; the limits of an outer
 //! cgroup are the sum of its grants.
 //!
+//! With cgroup v1, the controllers (CPU, memory and so on) have separate directory trees. A `Cgroup` value therefore
+//! holds one optional directory for each controller.
+//!
 //! * [`isolators`]: the names that operators choose from. [`selection`]: those in force.
 //! * [`limits`]: the resources of a container, and their sums. [`table`]: all containers, with their cgroups.
 //! * [`disk`]: disk usage of sandboxes.
@@ -225,13 +228,14 @@ impl Isolation {
         mount: &Path,
         cgroups: &str,
     ) -> anyhow::Result<()> {
-        let memory = Cgroup {
+        // The other controllers are left out, so that `update_limits` changes only the memory limits.
+        let memory_only = Cgroup {
             memory: Cgroup::for_process(mount, cgroups).memory,
             ..Cgroup::default()
         };
         let limits = self.total_limits(name);
         limits.map_or(Ok(()), |limits| {
-            controls::update_limits(&memory, &limits, self.table.policy)
+            controls::update_limits(&memory_only, &limits, self.table.policy)
         })
     }
 
@@ -248,15 +252,15 @@ impl Isolation {
     /// # Errors
     /// If a control file cannot be written.
     pub(crate) fn share_cpu_weight_with_docker(&self, names: &[String]) -> anyhow::Result<()> {
-        let agent_cgroup = self
+        let agent_cpu_directory = self
             .table
             .agent_cgroup
             .as_ref()
             .and_then(|agent_cgroup| agent_cgroup.cpu.as_ref());
-        let Some(agent_cgroup) = agent_cgroup else {
+        let Some(agent_cpu_directory) = agent_cpu_directory else {
             return Ok(());
         };
-        let Some(common_parent) = agent_cgroup.parent() else {
+        let Some(common_parent) = agent_cpu_directory.parent() else {
             return Ok(());
         };
         let (plain, docker) = self.table.plain_and_docker_weights();
@@ -268,7 +272,7 @@ impl Isolation {
                 self.cpus
             }
         };
-        controls::set_cpu_weight(agent_cgroup, share(plain))?;
+        controls::set_cpu_weight(agent_cpu_directory, share(plain))?;
         controls::set_weight_to_sum_of_children(&common_parent)?;
         if docker.0 > 0
             && let Some(root) = common_parent.parent()

@@ -105,10 +105,11 @@ impl CgroupTable {
         self.entries().get(outer).cloned()
     }
 
-    /// Adds a grant, creates or adjusts its cgroups, and names them in `confinement`.
+    /// Adds a grant, creates or adjusts its cgroups, and names them in `confinement`. `shim_folder` is the directory of
+    /// the top-level container's shim, the process that supervises the container.
     pub(super) fn set_up_cgroups(
         &self,
-        folder: &Path,
+        shim_folder: &Path,
         grant: &Grant,
         confinement: &mut Confinement,
     ) -> anyhow::Result<()> {
@@ -117,12 +118,13 @@ impl CgroupTable {
         entry.add(grant);
         let sum = entry.total_limits();
         let Some(outer) =
-            self.create_or_update_outer(folder, &grant.cgroup_name.outer, &mut entry, &sum)?
+            self.create_or_update_outer(shim_folder, &grant.cgroup_name.outer, &mut entry, &sum)?
         else {
             return Ok(());
         };
-        // An OOM kill ends the whole pod, unless its tasks have limits of their own.
-        let shared_memory_cgroup = outer.memory.clone().filter(|_| !grant.has_own_limits);
+        // An OOM kill anywhere in the outer cgroup ends the whole pod. A task with limits of its own is the exception:
+        // only its own cgroup is watched for OOM kills.
+        let pod_wide_oom_cgroup = outer.memory.clone().filter(|_| !grant.has_own_limits);
         let (own_cgroup, limits) = match &grant.cgroup_name.inner {
             None => (outer, sum),
             Some(name) => {
@@ -133,21 +135,22 @@ impl CgroupTable {
         };
         let own_memory_cgroup = own_cgroup.memory.as_ref();
         confinement.oom_score = limits.oom_score().filter(|_| own_memory_cgroup.is_some());
-        if let Some(memory) = own_memory_cgroup.filter(|memory| memory.unified) {
+        let v2_memory_cgroup = own_memory_cgroup.filter(|memory| memory.unified);
+        if let Some(memory) = v2_memory_cgroup {
             cgroup_v2::enable_oom_group(memory)?;
         }
         confinement.groups = directories(&own_cgroup);
-        let watched_for_oom_kills = shared_memory_cgroup.as_ref().or(own_memory_cgroup);
+        let watched_for_oom_kills = pod_wide_oom_cgroup.as_ref().or(own_memory_cgroup);
         confinement.memory = watched_for_oom_kills.map(|group| group.path.clone());
         confinement.kill = own_cgroup.kill_directory().map(|group| group.path.clone());
         Ok(())
     }
 
     /// Returns a container's outer cgroup with `limits` applied, or `None` if the agent manages none for it. A new one
-    /// is recorded in `folder`, where [`Self::adopt`] finds it after a restart of the agent.
+    /// is recorded in `shim_folder`, where [`Self::adopt`] finds it after a restart of the agent.
     fn create_or_update_outer(
         &self,
-        folder: &Path,
+        shim_folder: &Path,
         name: &str,
         entry: &mut ContainerEntry,
         limits: &ResourceLimits,
@@ -165,7 +168,7 @@ impl CgroupTable {
                 };
                 let cgroup = agent_cgroup.create_child(name)?;
                 entry.cgroup = CgroupState::Created(cgroup.clone());
-                cgroups_file::write(folder, &cgroup)?;
+                cgroups_file::write(shim_folder, &cgroup)?;
                 controls::set_initial_limits(&cgroup, limits, self.policy)?;
                 Ok(Some(cgroup))
             }
@@ -223,12 +226,12 @@ impl CgroupTable {
     }
 
     /// Takes over a container, or one in it, that an earlier run of the agent prepared.
-    pub(super) fn adopt(&self, folder: &Path, grant: &Grant) {
+    pub(super) fn adopt(&self, shim_folder: &Path, grant: &Grant) {
         let entry = self.entry_or_default(&grant.cgroup_name.outer);
         let mut entry = lock(&entry);
         if matches!(entry.cgroup, CgroupState::Pending) {
             entry.cgroup =
-                cgroups_file::read(folder).map_or(CgroupState::Absent, CgroupState::Created);
+                cgroups_file::read(shim_folder).map_or(CgroupState::Absent, CgroupState::Created);
             // The earlier run counted the usage so far.
             entry.counted_cpu_seconds = entry.created_cgroup().map_or(0.0, |cgroup| {
                 let (cpu_seconds, _memory_bytes) = controls::cpu_seconds_and_memory_bytes(cgroup);

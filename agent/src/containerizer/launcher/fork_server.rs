@@ -1,9 +1,14 @@
 //! The agent's handle of its fork server (`crate::shim`), which is started with the first task and again if it fails.
 //!
 //! A *shim* is the process that supervises one command. The *fork server* is an idle process that shims are forked
-//! from, which saves loading the program for each. The *title* of a process is the memory with its arguments and
-//! environment. A new shim overwrites the inherited title in place, so both must have the same *layout*: strings of the
-//! same lengths. A server with another layout is replaced.
+//! from, which saves loading the program for each.
+//!
+//! Shims and their tasks are found by their arguments and environment variables. The memory that holds these is the
+//! *title* of a process. A forked shim inherits the title of the server, so it must overwrite that with its own.
+//!
+//! The title is overwritten in place, so both titles must have the same *layout*: strings of the same lengths. The
+//! agent therefore starts the server with placeholders of those lengths, and replaces it when a shim needs another
+//! layout.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -65,6 +70,8 @@ impl ForkServer {
         let title = title(program, command);
         {
             let mut server = lock_server();
+            // The server is taken out of the mutex, and put back only once the request is sent. A server that has the
+            // wrong layout or cannot be reached is thus dropped, which kills it.
             let running = match server
                 .take()
                 .filter(|running| has_same_layout(&running.title, &title))

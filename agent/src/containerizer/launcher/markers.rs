@@ -1,12 +1,12 @@
-//! Environment variables that mark every launched process with its agent and container, so that it can be found without
-//! its shim.
+//! Environment variables that mark every launched process with its agent and container. By these *markers* the agent
+//! can find a process even if its *shim*, the process that supervises it, is gone.
 
 use regency_agent_core::ContainerId;
 
 use super::context::LaunchContext;
 use crate::store::work_dir::container_name;
 
-/// Epoch of the agent's checkpoints.
+/// The agent's *epoch*: the id of its checkpoint log, which changes when the agent starts without its checkpoints.
 pub(super) const EPOCH: &str = "REGENCY_AGENT_EPOCH";
 /// The agent's HTTP address.
 pub(super) const ADDRESS: &str = "REGENCY_AGENT_ADDRESS";

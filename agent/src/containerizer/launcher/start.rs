@@ -2,6 +2,10 @@
 //!
 //! A *shim* is the process that supervises one command. The agent sends it the *spec* of what to run, as a line of JSON
 //! on a socket. The shim replies `ready`, and starts the command only on the later message `go`.
+//!
+//! A command-line flag, `ShimSpec::FLAG`, tells the shim which kind of spec to expect. The default kind, the plain
+//! command of a task or executor, has no flag. Shims of that kind are forked by a helper process, the *fork server*.
+//! The agent spawns all others itself.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -54,7 +58,7 @@ pub(crate) struct StartingShim {
 struct ShimProcess {
     id: ProcessRef,
     pidfd: PidFd,
-    /// Absent if the shim came from the fork server, a helper process, and was not spawned by the agent itself.
+    /// Absent if the shim came from the fork server.
     child: Option<Child>,
 }
 
@@ -85,8 +89,8 @@ fn ended_at_once() -> io::Error {
     io::Error::other("its process ended at once")
 }
 
-/// The command that starts a shim, still without its mode and folder. `markers` are the environment variables that
-/// identify the processes of its container.
+/// The command that starts a shim, still without the arguments for its kind of spec and its folder. `markers` are the
+/// environment variables that identify the processes of its container.
 pub(crate) fn shim_command(context: &LaunchContext, markers: &EnvMarkers) -> Command {
     let mut command = context.shim_program.command();
     command
@@ -117,8 +121,8 @@ pub(crate) fn start<S: ShimSpec>(
     line.push(b'\n');
     let mut command = shim_command(context, folder.markers());
     command.args(S::FLAG).arg(path);
-    // Only the shims of tasks and executors, whose mode has no flag, come from the fork server.
-    let (process, mut socket) = if S::FLAG.is_none() {
+    let uses_fork_server = S::FLAG.is_none();
+    let (process, mut socket) = if uses_fork_server {
         match fork(context, &command, &log) {
             Ok(forked) => forked,
             Err(error) => {
@@ -195,13 +199,14 @@ fn prepare_folder(context: &LaunchContext, path: &Path, spec: &impl ShimSpec) ->
         files::create_private(&path.join(TOKEN_REQUIRED_FILE))?;
     }
     match spec.confinement() {
-        // Most commands enter no cgroup or namespace, so they need no file that records an exceeded limit.
+        // The default confinement is empty: the command enters no cgroup or namespace, so it needs no file that records
+        // an exceeded limit.
         Some(confinement) if *confinement == Confinement::default() => Ok(()),
         Some(confinement) => {
             confinement_file::write(path, confinement)?;
             limit_file::reserve(path)
         }
-        // The shim does not confine the command itself, but a limit may still end it.
+        // The shim leaves the confinement to Docker, whose limits may still end the command.
         None => limit_file::reserve(path),
     }
 }

@@ -127,6 +127,8 @@ impl Containers {
         };
         match started {
             Ok(socket) => {
+                // The command runs. Unless its output goes to files, a background task now relays its input and output
+                // over the shim's socket.
                 if is_relayed_by_agent(io) {
                     let messages = switchboard::messages_max(self.limits.output_bytes);
                     let (container_io, io_loop) = ContainerIo::start(socket, output, messages);
@@ -141,6 +143,7 @@ impl Containers {
                 entry
                     .phase
                     .send_replace(ContainerPhase::Running(shim.process()));
+                // The launch is complete, so the container's end is awaited in the background.
                 let watch = Arc::clone(&self).wait_and_record_end(entry, shim);
                 self.spawn(watch);
                 Ok(())
@@ -299,6 +302,8 @@ fn set_up_container(
         | Placement::InParentSandbox(parent_container) => parent_container.confinement.clone(),
     };
     let (config, parent) = sandbox::make(context, &name, &command, placement)?;
+    // Three steps can still fail: writing the record, creating the cgroups, and converting the command into the program
+    // to run. They are chained so that a failure of any of them reaches the removal of the sandbox below.
     let setup = write_record(context, folder.path(), &name, &config, &io, resources_json)
         .and_then(|()| {
             limits::set_up_cgroups(context, folder.path(), &name, &resources, &mut confinement)

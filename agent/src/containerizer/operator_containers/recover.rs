@@ -63,13 +63,16 @@ impl Containers {
         let recovered_shim = match process {
             Some(process) if !record.tied => Shim::find(&self.context, process, folder.clone())?,
             _ => {
-                // A tied container exits automatically with the agent; this makes sure of it, and waits for its process
-                // to record the exit.
+                // Either the container is tied, and should have exited with the previous agent, or no shim was recorded
+                // for it, so that its command never ran. Kill any processes that remain, which are recognized by
+                // markers in their environment, and wait for their exit before reading how the container ended.
                 strays::kill_marked(folder.markers());
                 RecoveredShim::Ended(folder.collect_termination())
             }
         };
         let resources = parse_resources(&record.resources).unwrap_or_default();
+        // An ended container is adopted too: that loads the record of its cgroups, which the release below needs in
+        // order to remove them.
         limits::adopt(&self.context, folder.path(), &record.name, &resources);
         if let RecoveredShim::Ended(_) = recovered_shim {
             self.context

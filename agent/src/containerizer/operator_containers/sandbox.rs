@@ -1,7 +1,10 @@
 //! The working directory, user and environment of a nested or standalone container.
 //!
-//! A working directory is given as a trusted `base` and a path `within` it, which is "." for the base itself. A
-//! standalone container gets a new base. A nested container gets `containers/ID` below its parent's directory, or
+//! A working directory is given in two parts. The `base` is a directory that no task can have replaced. The path
+//! `within` it may contain symlinks that a task has planted, so the agent never follows one out of the base. For the
+//! base itself, `within` is ".".
+//!
+//! A standalone container gets a new base. A nested container gets `containers/ID` below its parent's directory, or
 //! shares that directory. An *owner* is a uid and a gid.
 
 use std::io;

@@ -140,6 +140,8 @@ impl ContainerIo {
     pub(crate) fn attach_output(&self) -> Result<Output, ContainerEnded> {
         let (sender, output) = mpsc::channel(self.messages_max);
         let mut listeners = self.listeners();
+        // When the output ends, `listen` closes this semaphore and then clears the listeners. It is checked while the
+        // listeners are locked, because otherwise a listener could be added after that and never be closed.
         let has_output_ended = self.input_credit.is_closed();
         if has_output_ended {
             return Err(ContainerEnded);
@@ -160,10 +162,11 @@ impl ContainerIo {
 }
 
 impl Input {
-    /// Sends input to the command; an empty slice closes its input. Returns when it may be given more.
+    /// Sends input to the command; an empty slice closes its input. Before each frame it waits until the shim has
+    /// acknowledged the previous one.
     ///
     /// # Errors
-    /// When it ended.
+    /// When the container has ended.
     pub(crate) async fn write(&self, bytes: &[u8]) -> Result<(), ContainerEnded> {
         if bytes.is_empty() {
             return self.send(bytes).await;

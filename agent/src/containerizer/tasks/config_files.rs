@@ -1,9 +1,10 @@
-//! The place and the content of a task's config files.
-//!
-//! A file with a secret variable, or with an absolute path, is a secret volume: it lies outside of the sandbox.
+//! The location and the content of a task's config files.
 //!
 //! A *config file* is a text in the task's description that the agent writes before anything runs. *Expansion* replaces
 //! the variables in that text with their values.
+//!
+//! Most config files are written into the sandbox. A file that uses a secret variable, or has an absolute path, is
+//! stored outside of the sandbox instead, and the task gets it as a secret volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -30,14 +31,17 @@ pub(super) struct ConfigFile {
     pub(super) path: PathBuf,
     pub(super) text: String,
     pub(super) is_executable: bool,
+    /// Whether the task gets the file as a secret volume, rather than as a file in its sandbox.
     pub(super) is_volume: bool,
-    has_variables: bool,
+    /// Whether the task requests the expansion of `text`. Otherwise the text is written as it is.
+    needs_expansion: bool,
 }
 
 /// The files of a task before their expansion.
 #[derive(Default)]
 pub(super) struct ConfigFiles {
     files: Vec<ConfigFile>,
+    /// The values for the expansion. The launch of a Docker container adds the hosts at which it reaches other apps.
     pub(super) variables: BTreeMap<String, String>,
 }
 
@@ -61,7 +65,7 @@ impl ConfigFiles {
                 path,
                 text: file.text.clone(),
                 is_executable: file.executable(),
-                has_variables: file.expand(),
+                needs_expansion: file.expand(),
             });
         }
         let mut variables: BTreeMap<_, _> =
@@ -92,7 +96,7 @@ impl ConfigFiles {
     }
 
     pub(super) fn expand(mut self) -> Result<Vec<ConfigFile>, ExpansionError> {
-        for file in self.files.iter_mut().filter(|it| it.has_variables) {
+        for file in self.files.iter_mut().filter(|it| it.needs_expansion) {
             let mut text = String::new();
             for token in config_files::tokens(&file.text) {
                 text.push_str(match token {

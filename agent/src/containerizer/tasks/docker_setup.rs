@@ -1,7 +1,8 @@
 //! Launch setup for tasks and executors that run in Docker, and the `docker exec` command of their checks.
 //!
-//! A *grant* is the resources and cgroup that a container gets. A container of type MESOS with an image is translated,
-//! and also runs in Docker.
+//! Before it launches a container, the agent calls `task_setup` or `executor_setup` to plan the sandbox and the
+//! arguments of `docker create`. Nothing is created yet. A container of type MESOS that has an image also runs in
+//! Docker, so its description is first rewritten as that of a Docker container.
 
 use std::path::{Path, PathBuf};
 
@@ -32,8 +33,11 @@ use crate::store::work_dir::container_name;
 struct Workload {
     container: ContainerId,
     sandbox: PathBuf,
+    /// The symbolic link that will point to the sandbox, such as `latest`.
     link: SandboxLink,
+    /// The kind of container, which decides the sources of volumes that it may use.
     consumer: VolumeConsumer,
+    /// The resources and the cgroup that the container gets.
     grant: Grant,
     variables: Vec<(String, String)>,
     secrets: Vec<(String, String)>,
@@ -103,7 +107,8 @@ pub(super) fn executor_setup(
     setup(context, workload, framework, as_task)
 }
 
-/// Plans the sandbox and the `docker create` call. An executor is described as a `task` too.
+/// Plans the sandbox and the `docker create` call. For an executor, `task` holds its command, container and resources,
+/// and has an empty task id.
 fn setup(
     context: &LaunchContext,
     workload: Workload,
@@ -118,6 +123,7 @@ fn setup(
         grant,
         ..
     } = workload;
+    // Step 1: determine the user, the image and the volumes.
     let allocated = resources::from_wire(&task.resources).map_err(SpecError::Resources)?;
     let user = task.command.as_ref().and_then(|it| it.user.as_deref());
     let owner = owner_for(context, user, framework)?;
@@ -134,10 +140,13 @@ fn setup(
         consumer,
     )?;
 
+    // Step 2: build the arguments of `docker create`.
     let persistent = volumes.volumes.iter();
     let persistent = persistent.filter(|volume| matches!(volume.source, Source::Persistent(_)));
-    // An executor's container also needs room for the tasks that it has been given so far.
-    let task_limits = context.isolation.total_limits(&grant.cgroup_name.outer);
+    // An executor's container also needs room for the tasks that it has been given so far. Their resources are recorded
+    // under the name of the top-level container. Without such a record, the limits come from `task` alone.
+    let top_level_container = &grant.cgroup_name.outer;
+    let task_limits = context.isolation.total_limits(top_level_container);
     let limits_with_tasks =
         task_limits.map(|tasks| [tasks, grant.resource_limits].into_iter().sum());
     let mut labels = docker::labels(context, container_name(container));
@@ -157,6 +166,7 @@ fn setup(
         labels,
         persistent: persistent.cloned().collect(),
         resource_limits: limits_with_tasks,
+        // The agent's rules for enforcing limits, such as whether swap counts as memory.
         limits: docker.limits,
         gpus: context.visible_gpus(container),
         dns: docker.dns.clone(),
@@ -165,6 +175,7 @@ fn setup(
     let arguments = arguments::for_task(&task, &settings).map_err(SpecError::Docker)?;
     let upstreams = upstreams::from_task(&task).map_err(SpecError::Upstreams)?;
 
+    // Step 3: describe the container and the sandbox that the launch will create.
     let info = task.container.and_then(|it| it.docker).unwrap_or_default();
     let default_pull = if info.force_pull_image() {
         PullPolicy::Always
@@ -186,6 +197,7 @@ fn setup(
         link: workload.link,
         path: sandbox,
         owner,
+        // The volumes are prepared for the same user who owns the sandbox.
         user: owner,
         volumes,
     };

@@ -23,7 +23,8 @@ pub(super) fn for_task(launch: &Launch, task: &v1::TaskInfo) -> Result<Grant, Sp
     let name = container_name(launch.container);
     // A Docker container's cgroup is not below its pod's.
     let is_docker = task.container.as_ref().is_some_and(has_image);
-    let cgroup_name = match launch.parent.filter(|_| !is_docker) {
+    let enclosing_pod = launch.parent.filter(|_| !is_docker);
+    let cgroup_name = match enclosing_pod {
         None => CgroupName::top_level(name),
         Some(pod) => CgroupName {
             outer: container_name(pod),
@@ -99,7 +100,7 @@ struct RecoveredGrant {
 /// Registers the resources of all containers of an earlier run of the agent with the isolation.
 pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
     let executors = durable.executors.values().map(recover_executor);
-    // Only tasks with members have a `progress`.
+    // `progress` records how far the members of a task have come, so a task without members has none.
     let tasks_without_members = durable
         .tasks
         .values()
@@ -114,8 +115,10 @@ pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
                 context.isolation.add_docker_grant(&grant)
             }
             Ok(RecoveredGrant { grant, .. }) => {
-                let folder = context.paths.shims().join(&grant.cgroup_name.outer);
-                context.isolation.adopt(&folder, &grant);
+                // The earlier run listed the container's cgroups in a file in the directory of its supervisor, the
+                // shim.
+                let shim_dir = context.paths.shims().join(&grant.cgroup_name.outer);
+                context.isolation.adopt(&shim_dir, &grant);
             }
             Err(error) => tracing::warn!(%error, "cannot tell what a container was given"),
         }

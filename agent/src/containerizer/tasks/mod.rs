@@ -4,6 +4,8 @@
 //! [`super::launcher`]. Each has a *shim*, the process that supervises it. A prepared shim waits for the message `go`,
 //! which the agent sends once it has checkpointed the shim's process.
 //!
+//! An executor's process is handled like that of a task, so its [`InstanceId`] is an alias of [`LaunchId`].
+//!
 //! * [`spec`]: the shim's spec for a task, with its [`environment`], [`sandbox`] and allocated resources ([`grants`]).
 //! * [`docker_setup`]: the same for Docker. [`docker_takeover`]: Docker containers whose shim is gone.
 //! * [`executor_volumes`]: persistent volumes of the tasks of custom executors.
@@ -269,7 +271,8 @@ impl Tasks {
             .get(id)
             .is_some_and(|entry| entry.socket.is_some());
         if awaits_go && let Some(entry) = self.shims.remove(id) {
-            // `forget` normally removes the cgroups. But if it ran during the preparation, they did not exist yet.
+            // `forget` normally removes the cgroups. But it may have been called before the preparation created them,
+            // so they are removed here too. Otherwise they would be left behind.
             let container = entry.shim.container().to_owned();
             let isolation = Arc::clone(&self.context.isolation);
             self.background
@@ -391,9 +394,11 @@ impl Tasks {
         if let Some(gpus) = &context.gpus {
             gpus.fail_if_refused(launch.container)?;
         }
-        // Docker can mount volumes only when it creates the executor's container, so only while that is new.
-        let is_new = !self.preparations.contains_key(id) && !self.shims.contains_key(id);
-        let mounts = executor_volumes::provide(context, durable, executor, launch, is_new)?;
+        // Docker can mount volumes only when it creates a container. So an executor in Docker can get this task's
+        // volumes only if the executor's preparation has not begun.
+        let is_executor_new = !self.preparations.contains_key(id) && !self.shims.contains_key(id);
+        let mounts =
+            executor_volumes::provide(context, durable, executor, launch, is_executor_new)?;
         if !mounts.is_empty() {
             self.pending_docker_volumes
                 .entry(id.clone())

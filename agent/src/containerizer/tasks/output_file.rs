@@ -1,4 +1,8 @@
-//! The file `$REGENCY_OUTPUT`, whose content becomes the `data` of a command task's TASK_FINISHED.
+//! The file `$REGENCY_OUTPUT`, through which a command task returns a small result.
+//!
+//! A task requests the file by setting `$REGENCY_OUTPUT_BYTES_MAX`. At the launch, the agent gives it the path of the
+//! file in its sandbox. When the command has succeeded, the agent reads the file, and sends its content as the `data`
+//! of TASK_FINISHED.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Read as _};
@@ -23,6 +27,9 @@ const LIMIT_VARIABLE: &str = "REGENCY_OUTPUT_BYTES_MAX";
 const PATH_VARIABLE: &str = "REGENCY_OUTPUT";
 /// The limit of tasks that request more.
 const BYTES_MAX: u64 = 64 << 10;
+const ROOT_GID: u32 = 0;
+const MODE_ALL_WRITE: u32 = 0o666;
+const MODE_GROUP_ONLY_READS: u32 = 0o646;
 
 /// The reason that a task fails although its command succeeded.
 #[derive(Debug, thiserror::Error)]
@@ -59,8 +66,11 @@ pub(super) fn variable(
     Ok(limit(task)?.map(|_| (PATH_VARIABLE.to_owned(), path())))
 }
 
-/// Creates the file for the user of an image, who may not write to the sandbox itself. It does so only where
-/// [`crate::store::sandbox::open_to_container`] keeps the other users of the machine away.
+/// Creates the file in advance for a task with a container image. The image may run as any user, who may be unable to
+/// create files in the sandbox, so the file is made writable for "others".
+///
+/// That is safe only if [`crate::store::sandbox::open_to_container`] has closed the directory above the sandbox to
+/// the other users of the machine. Otherwise no file is created.
 pub(super) fn create_for_image(sandbox: &Path) -> io::Result<()> {
     let others_may_enter = sandbox.join("..").metadata()?.mode() & 0o001 != 0;
     if others_may_enter {
@@ -69,9 +79,14 @@ pub(super) fn create_for_image(sandbox: &Path) -> io::Result<()> {
     let directory = sandbox.metadata()?;
     let file = File::create_new(sandbox.join(OUTPUT_FILE))?;
     fchown(&file, Some(directory.uid()), Some(directory.gid()))?;
-    // The sandbox's group reaches the file from the machine, so it must not write. But an image's user without a group
-    // of its own has that of root (Dockerfile reference, USER).
-    let mode = if directory.gid() == 0 { 0o666 } else { 0o646 };
+    // Users of the machine who are in the sandbox's group can still reach the file, so the group may only read it.
+    // The group of root is an exception: an image's user without a group of its own runs in that group (Dockerfile
+    // reference, USER), and would otherwise be unable to write.
+    let mode = if directory.gid() == ROOT_GID {
+        MODE_ALL_WRITE
+    } else {
+        MODE_GROUP_ONLY_READS
+    };
     file.set_permissions(Permissions::from_mode(mode))
 }
 
@@ -115,8 +130,8 @@ fn open(sandbox: &Path, is_image: bool) -> io::Result<Option<File>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         handle => handle?,
     };
-    let file = handle.metadata()?;
-    if !file.is_file() {
+    let metadata = handle.metadata()?;
+    if !metadata.is_file() {
         return Err(io::Error::other(
             "it is a link, a directory or a special file",
         ));
@@ -125,8 +140,8 @@ fn open(sandbox: &Path, is_image: bool) -> io::Result<Option<File>> {
     // A task with an image, or one of root, can write as any user. Its file may have any owner, but only one name, so
     // that it is no hard link to somebody else's file.
     let may_switch_user = is_image || user == 0;
-    let is_own = file.uid() == user || (may_switch_user && file.nlink() == 1);
-    let owner_may_read = file.mode() & 0o400 != 0;
+    let is_own = metadata.uid() == user || (may_switch_user && metadata.nlink() == 1);
+    let owner_may_read = metadata.mode() & 0o400 != 0;
     if !is_own || !owner_may_read {
         return Err(io::Error::other(
             "the task's user does not own it, or may not read it",
@@ -134,5 +149,6 @@ fn open(sandbox: &Path, is_image: bool) -> io::Result<Option<File>> {
     }
     // Opening through the handle reaches the file that was checked, even if its path was replaced since.
     let same_file = format!("/proc/self/fd/{}", handle.as_raw_fd());
+    // Without `O_NONBLOCK`, opening would wait if another process held a write lease on the file (fcntl(2), Leases).
     with_flags(O_NONBLOCK, Path::new(&same_file)).map(Some)
 }

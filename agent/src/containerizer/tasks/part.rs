@@ -79,8 +79,8 @@ impl TaskProcess {
             task_process.apply_member(description.ok_or(SpecError::NoCommand)?);
         } else if !extension.members.is_empty() {
             // The task's resources also cover its members, so its own command gets only its share.
-            task_process.set_amount("cpus", extension.cpus());
-            task_process.set_amount("mem", extension.mem());
+            task_process.set_request_and_adjust_limit("cpus", extension.cpus());
+            task_process.set_request_and_adjust_limit("mem", extension.mem());
         }
         Ok(task_process)
     }
@@ -132,7 +132,8 @@ impl TaskProcess {
         variables.push(variable);
     }
 
-    fn set_amount(&mut self, name: &str, value: f64) {
+    /// Sets this process's request for the resource `name` to `value`, and lowers its limit by the sidecars' requests.
+    fn set_request_and_adjust_limit(&mut self, name: &str, value: f64) {
         self.set_request(name, value);
         self.subtract_sidecars_from_limit(name, value);
     }
@@ -169,9 +170,9 @@ impl TaskProcess {
         if member.sidecar() {
             self.task.limits.clear();
         }
-        self.set_amount("cpus", member.cpus);
-        self.set_amount("mem", member.mem);
-        self.set_amount("gpus", 0.0);
+        self.set_request_and_adjust_limit("cpus", member.cpus);
+        self.set_request_and_adjust_limit("mem", member.mem);
+        self.set_request_and_adjust_limit("gpus", 0.0);
         let command = self.task.command.get_or_insert_default();
         command.shell = member.command.shell;
         command.value.clone_from(&member.command.value);

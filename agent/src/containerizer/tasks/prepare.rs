@@ -5,6 +5,8 @@
 //! *extension* adds config files and *members*: init steps and sidecars that share its sandbox. Each member is prepared
 //! separately, and only the first process creates the sandbox. *Upstreams* are services that the task reaches through
 //! ports of the agent.
+//!
+//! A *grant* is the resources that are allocated to a container, together with the name of its cgroup.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,13 +65,15 @@ impl Preparer {
         mut cancellation: oneshot::Receiver<()>,
     ) -> anyhow::Result<PreparedShim> {
         let context = Arc::clone(&self.context);
+        // Step 1: wait for the container's GPUs, and work out what to run and what its sandbox needs.
         if let Some(gpus) = &self.context.gpus {
             tokio::select! {
                 result = gpus.wait(container, context.shutdown_grace) => result?,
                 _ = &mut cancellation => anyhow::bail!("the task was killed while it waited for GPUs"),
             }
         }
-        // The semaphore is never closed, so this cannot fail.
+        // The permit covers only the work on the local CPUs and disk. Both branches below release it, because
+        // `start_shim` acquires its own. Acquiring cannot fail, since the semaphore is never closed.
         let permit = self.permits.acquire().await;
         let setup = tokio::task::spawn_blocking(move || setup(&context));
         let TaskSetup {
@@ -93,6 +97,7 @@ impl Preparer {
             let is_docker = matches!(runnable, Runnable::Docker(..));
             leftovers::begin_preparation(&self.context, container, is_docker).await?;
         }
+        // Step 2: create and fill the sandbox, unless an earlier process of the same task has done so.
         let creates_sandbox = extension.as_ref().is_none_or(|it| it.creates_sandbox);
         if creates_sandbox {
             let destination = Destination {
@@ -112,6 +117,7 @@ impl Preparer {
                 Ok(())
             })
             .await?;
+            // The permit is released before the fetch. Otherwise slow downloads would hold up other launches.
             drop(permit);
             tokio::select! {
                 result = self.fetcher.fetch(&uris, &destination) => result?,
@@ -127,6 +133,7 @@ impl Preparer {
             .await?;
             drop(permit);
         }
+        // Step 3: create the container and start its shim.
         self.start_in_container(container, runnable, &upstreams, cancellation)
             .await
     }
@@ -149,6 +156,8 @@ impl Preparer {
                 }
                 let context = Arc::clone(&self.context);
                 let confined_spec = tokio::task::spawn_blocking(move || {
+                    // `outer` names the top-level container: the pod if the task is in one, or else the task's own
+                    // container.
                     let top_level_shim_folder =
                         context.paths.shims().join(&grant.cgroup_name.outer);
                     let isolation = &context.isolation;
@@ -166,6 +175,7 @@ impl Preparer {
                     result = docker::create(&self.context, &folder, *docker_launch, upstreams) => result?,
                     _ = cancellation => anyhow::bail!("the task was killed while its image was pulled"),
                 };
+                // Docker creates the cgroups of this container, so the agent only records its resources.
                 self.context.isolation.add_docker_grant(&grant);
                 let spec_folder = folder.clone();
                 let stored_spec = spec.clone();
@@ -192,6 +202,8 @@ impl Preparer {
             }
             return Ok(());
         };
+        // Config files may refer to the host of an upstream through a variable. If the container's Docker network has
+        // a gateway, the upstreams are reached there, so those variables get the gateway's address.
         if let (Runnable::Docker(docker_launch, _), Some(docker)) = (runnable, &self.context.docker)
         {
             let hosts = docker::gateway::upstream_hosts(

@@ -43,7 +43,7 @@ pub(super) struct TaskSetup {
     pub(super) extension: Option<ExtensionSetup>,
 }
 
-/// The additional setup of a task with config files or members.
+/// The additional setup of a task that uses Regency's extension of `TaskInfo`, which holds config files and members.
 pub(super) struct ExtensionSetup {
     /// Whether this is the task's first process, for which the sandbox is made.
     pub(super) creates_sandbox: bool,
@@ -107,7 +107,7 @@ fn process_setup(
         return docker_setup::task_setup(context, agent_id, task_process, framework_info);
     }
     let TaskProcess { launch, task, .. } = task_process;
-    let mut spec = launch_spec(context, agent_id, task_process, framework_info)?;
+    let mut spec = command_spec(context, agent_id, task_process, framework_info)?;
     let allocated = resources::from_wire(&task.resources).map_err(SpecError::Resources)?;
     let grant = grants::for_task(launch, task)?;
     let container = task.container.as_ref();
@@ -117,6 +117,7 @@ fn process_setup(
     let link = sandbox::task_link(launch, &spec.sandbox);
     let plan = SandboxPlan {
         path: spec.sandbox.clone(),
+        // The sandbox belongs to the user who runs the command. Compare `built_in_sandbox`, where the two differ.
         owner: spec.owner,
         user: spec.owner,
         link,
@@ -141,7 +142,7 @@ fn process_setup(
 }
 
 /// Returns the command spec of `task_process`.
-fn launch_spec(
+fn command_spec(
     context: &LaunchContext,
     agent_id: &AgentId,
     task_process: &TaskProcess,
@@ -185,15 +186,15 @@ pub(crate) fn for_check(
     if task_process.has_image() {
         return docker_setup::check_spec(context, agent_id, launch, check, mark);
     }
-    let task = launch_spec(context, agent_id, &task_process, framework_info)?;
-    let mut environment = task.environment;
+    let task_spec = command_spec(context, agent_id, &task_process, framework_info)?;
+    let mut environment = task_spec.environment;
     environment.extend(command_variables(check));
     environment.extend(EnvMarkers::for_task(context, launch.container).variables());
     Ok(CommandSpec {
         program: program(check.clone()).ok_or(SpecError::NoCommand)?,
         environment,
         confinement: ShimFolder::for_task(context, launch.container).confinement_to_join()?,
-        ..task
+        ..task_spec
     })
 }
 
@@ -217,7 +218,7 @@ pub(crate) fn running_spec(
         if task_process.has_image() {
             return Err(SpecError::InDocker);
         }
-        return launch_spec(context, agent_id, &task_process, info).map(Some);
+        return command_spec(context, agent_id, &task_process, info).map(Some);
     }
     let Some(executor) = durable.executors.get(id) else {
         return Ok(None);
@@ -327,13 +328,14 @@ pub(super) fn built_in_sandbox(
     })
 }
 
-/// Returns the confinement that a container requests.
+/// Returns the restrictions on a container's command, such as its resource limits, given the isolators that this
+/// agent has enabled. Cgroups and volumes are not included.
 pub(super) fn confinement(
     context: &LaunchContext,
     container: Option<&v1::ContainerInfo>,
 ) -> Result<Confinement, SpecError> {
-    let has = |isolator| context.isolation.has(isolator);
-    features(has, container).map_err(SpecError::Container)
+    let is_isolator_enabled = |isolator| context.isolation.has(isolator);
+    features(is_isolator_enabled, container).map_err(SpecError::Container)
 }
 
 /// Returns the user and group that a command runs as; `None` for the agent's user.

@@ -1,4 +1,10 @@
-//! Parser of the volumes in a `ContainerInfo`. Errors name the field and its value.
+//! The volumes of a container, and their parser. The agent reads them from a `ContainerInfo` when it prepares a
+//! launch. Errors name the field and its value; in their texts, to *show* a volume means to make it appear in the
+//! container.
+//!
+//! A volume's source may be a path in the sandbox, where persistent volumes appear too.
+//! `redirect_into_persistent_volume` handles a source inside a persistent volume, and `nested_persistent_volumes` a
+//! source that contains some.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -1,12 +1,23 @@
-//! Setup of a container's volumes: the directories and links created before it starts, and the mounts for its shim.
+//! Setup of a container's volumes: the directories and links that the agent creates before the container starts, and
+//! the mounts that it leaves to the *shim*, the process that starts and supervises the container's command.
 //!
-//! A volume makes a *source* appear at a path in the container. The source is a path in the container's *own* sandbox,
-//! in that of its *parent*, or on the host; a persistent volume or a path in one; a secret; or a volume of Docker.
-//! Volumes with an own source are set up after the task's URIs are fetched, since the source may be a fetched file.
-//! Throughout, `user` is the container's uid and gid, or `None` for the agent's user.
+//! A volume makes a *source* appear at a path in the container. The source is one of these:
 //!
-//! The *shim* is the process that starts and supervises the container's command. The parent of a task in a group is
-//! the group's executor. A *built-in* executor is part of the agent: it has a sandbox, but no process.
+//! - a path on the host, or in the container's own sandbox;
+//! - a path in the sandbox of the container's *parent*, which for a task in a group is the group's executor;
+//! - a persistent volume, or a path in one;
+//! - a secret, or a volume that Docker manages.
+//!
+//! The agent uses a `VolumePlan` in this order:
+//!
+//! 1. `make_before_fetch` sets up most volumes, as soon as the sandbox exists.
+//! 2. The agent fetches the task's URIs into the sandbox. `relink_secrets` restores links that this has overwritten.
+//! 3. `make_after_fetch` sets up the volumes whose source is in the own sandbox, and so may be a fetched file.
+//! 4. `fill_secret` writes those config files of the task that are provided as secret volumes.
+//! 5. `check_sources` looks for forbidden symlinks before Docker, or a later container of the task, uses the volumes.
+//!
+//! A *built-in* executor is part of the agent: it has a sandbox, but no process. Throughout this file, `user` is the
+//! container's uid and gid, or `None` for the agent's user.
 
 use std::fs::Metadata;
 use std::io;
@@ -175,8 +186,9 @@ impl VolumePlan {
         Ok(())
     }
 
-    /// Checks the volumes of a container that starts while a sidecar runs. The sidecar could replace a source by a link
-    /// after [`Self::check_sources`], and so reach a host path that is not allowed.
+    /// Checks the volumes of a container that starts while a *sidecar*, a helper container of the same task, already
+    /// runs. Sources that the sidecar can replace are refused. Otherwise it could turn one into a symlink after
+    /// [`Self::check_sources`], and make Docker mount a host path that is not allowed.
     ///
     /// # Errors
     /// When Docker would mount such a source.
@@ -278,6 +290,8 @@ impl VolumePlan {
     /// When a volume would replace a directory of the agent.
     pub(crate) fn for_built_in_executor(self) -> Result<Self, SpecError> {
         for volume in &self.volumes {
+            // Both the source and the container path must stay out of the reserved directories. This selects the source
+            // if it breaks that rule, so that the error names the path at fault.
             let path = match &volume.source {
                 Source::OwnSandbox(source) if is_reserved(source) => source,
                 _ => &volume.container_path,
@@ -346,6 +360,7 @@ impl VolumePlan {
             }
             Source::OwnSandbox(path) => {
                 if !self.keeps_existing_source(volume, sandbox) {
+                    // A built-in executor's sandbox is that of a task group, so the directory needs an explicit mode.
                     let mode_in_group_sandbox = self.is_for_built_in_executor.then_some(mode);
                     make_directory(sandbox, path, user, mode_in_group_sandbox)?;
                 }
@@ -395,20 +410,24 @@ fn is_reserved(path: &Path) -> bool {
         .any(|name| path.starts_with(name))
 }
 
-/// Creates a directory in a sandbox, without following a symlink out of it. All users can traverse the sandbox of a
-/// task group, so a directory there needs a `mode` of its own to keep them out.
+/// Creates the directory `path` below `base`, which is a sandbox or a persistent volume, and makes `user` its owner.
+/// Nothing is created through a symlink that leads out of `base`.
+///
+/// Without a `mode`, the directory gets the default permissions. Callers pass one for the sandbox of a task group: all
+/// users can traverse that sandbox, and could otherwise enter the directory.
 fn make_directory(
-    sandbox: &Path,
+    base: &Path,
     path: &Path,
     user: Option<(u32, u32)>,
     mode: Option<SandboxMode>,
 ) -> io::Result<()> {
     // A link at the top of the sandbox is a volume of the executor that its tasks share. It is left as it is.
-    let is_volume = path.components().count() == 1 && sandbox.join(path).is_symlink();
-    if is_volume && sandbox.join(path).is_dir() {
+    let is_top_level_link = path.components().count() == 1 && base.join(path).is_symlink();
+    if is_top_level_link && base.join(path).is_dir() {
         return Ok(());
     }
-    let root = Dir::open_ambient_dir(sandbox, ambient_authority())?;
+
+    let root = Dir::open_ambient_dir(base, ambient_authority())?;
     if let Some(parent) = path.parent() {
         files::create_traversable_in(&root, parent)?;
     }
@@ -416,6 +435,7 @@ fn make_directory(
         Some(mode) => mode.create_if_missing(&root, path)?,
         None => root.create_dir_all(path)?,
     }
+
     let Some(user) = user else { return Ok(()) };
     let metadata = root.metadata(path)?;
     // If tasks of several users share the directory, its previous owner must still be able to read it.

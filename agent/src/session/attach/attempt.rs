@@ -1,7 +1,11 @@
 //! One attempt to attach: a stream to one master, from the agent's first message until either side ends it.
 //!
-//! The *driver*, the agent's event loop, gets the master's messages as events, and may ask to leave the stream. A
-//! *leader watch* is an idle stream to another master, on which that master names a new leader in a *hint*.
+//! The attempt begins with a handshake: the agent sends its `Attach` request, and the master confirms or refuses it.
+//! Each message of the master is then passed as an event to the *driver*, the agent's event loop, which may request to
+//! leave the stream. The outcome of the attempt tells the caller which master to try next, and when.
+//!
+//! The attempt also directs the *leader watches*. These are idle streams to the other masters, on which a master sends
+//! a *hint* when it knows of a new leader. A hint ends the attempt.
 
 use std::time::Duration;
 
@@ -108,14 +112,14 @@ struct Handshake {
 
 /// Runs one stream to its end, or until `next_hint` names another leader. Reports its opening and closing as events.
 pub(super) async fn run_attempt(
-    master: AttemptContext<'_>,
+    context: AttemptContext<'_>,
     stream: StreamNo,
     events: &mpsc::Sender<StreamEvent>,
     leave_requests: &mut mpsc::Receiver<LeaveRequest>,
     search: &mut LeaderSearch,
     next_hint: impl Future<Output = LeaderHint>,
 ) -> AttemptOutcome {
-    let mut attempt = AttemptOutcome::default();
+    let mut outcome = AttemptOutcome::default();
     let (outbound_sender, outbound) = mpsc::channel(OUTBOUND_MAX);
     // On this event the driver queues the agent's first message, before which a master answers nothing.
     if events
@@ -123,73 +127,78 @@ pub(super) async fn run_attempt(
         .await
         .is_err()
     {
-        return attempt;
+        return outcome;
     }
     let exchange = exchange_messages(
-        master,
+        context,
         stream,
         outbound,
         events,
         leave_requests,
-        &mut attempt,
+        &mut outcome,
         search,
     );
-    let outcome = tokio::select! {
+    let result = tokio::select! {
         biased;
-        outcome = exchange => outcome.map(|()| None),
+        result = exchange => result.map(|()| None),
         hint = next_hint => Ok(Some(hint)),
     };
-    match outcome {
+    match result {
         Ok(None) => {}
         Ok(Some(hint)) => {
-            attempt.reason = Some(format!(
+            outcome.reason = Some(format!(
                 "another master names {} as the leader of term {}",
                 hint.target, hint.term
             ));
-            attempt.new_leader_hint = Some(hint);
+            outcome.new_leader_hint = Some(hint);
         }
-        Err(error) => attempt.reason = Some(error.to_string()),
+        Err(error) => outcome.reason = Some(error.to_string()),
     }
     // The driver is gone when this fails.
     let _ = events.send(StreamEvent::Closed(stream)).await;
-    attempt
+    outcome
 }
 
 /// Sends the agent's first message and waits for the answer. Then passes the master's messages to the driver, until
-/// either side ends the stream. Records the outcome in `attempt`.
+/// either side ends the stream. Records what happened in `outcome`.
 async fn exchange_messages(
-    master: AttemptContext<'_>,
+    context: AttemptContext<'_>,
     stream: StreamNo,
     mut outbound: mpsc::Receiver<rpc::AgentMessage>,
     events: &mpsc::Sender<StreamEvent>,
     leave_requests: &mut mpsc::Receiver<LeaveRequest>,
-    attempt: &mut AttemptOutcome,
+    outcome: &mut AttemptOutcome,
     search: &mut LeaderSearch,
 ) -> anyhow::Result<()> {
-    let channel = master.channel?;
+    let channel = context.channel?;
+    let leader_watches = context.scope;
+    // Counts the data that arrives, so that progress is visible before a large message is complete.
     let arrivals = Arrivals::default();
     let mut client = AgentAttachmentClient::new(arrivals.count_responses(channel))
         .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
     // An address that the agent learnt from masters may belong to another cluster by now.
-    let is_learnt = master.target.is_learnt;
+    let is_learnt_address = context.target.is_learnt;
+    // The handshake waits three times, and any of these waits may time out. `record_timeout` builds the error and sets
+    // this flag, by which the outcome distinguishes a silent master from other failures.
     let mut has_timed_out = false;
-    let mut timeout_error = |timeout: Duration| {
+    let mut record_timeout = |timeout: Duration| {
         has_timed_out = true;
         anyhow!("no answer within {timeout:?}")
     };
     let handshake = async {
         let started_at = tokio::time::Instant::now();
-        let call_deadline = started_at + master.answer_timeout;
+        let call_deadline = started_at + context.answer_timeout;
+        // First wait: the driver queues the agent's `Attach` request.
         let mut request = timeout_at(call_deadline, outbound.recv())
             .await
-            .map_err(|_| timeout_error(master.answer_timeout))?
+            .map_err(|_| record_timeout(context.answer_timeout))?
             .context("the agent left the stream")?;
         let mut own_cluster = Bytes::new();
         // The master answers twice: it accepts the gRPC call, and then decides on the attachment in its first message.
-        let mut decision_timeout = master.answer_timeout;
+        let mut decision_timeout = context.answer_timeout;
         if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
-            attach.own_cluster_only = is_learnt;
+            attach.own_cluster_only = is_learnt_address;
             own_cluster = attach.cluster_id.clone();
             let is_new_agent = attach.agent_id.is_empty();
             if is_new_agent {
@@ -198,27 +207,29 @@ async fn exchange_messages(
             } else {
                 // If this master stays silent, the others can name the leader. New agents do not ask them, since
                 // thousands of new agents would open three streams each.
-                master.scope.send_replace(Some(WatchScope {
+                leader_watches.send_replace(Some(WatchScope {
                     cluster: own_cluster.clone(),
                     term_min: attach.highest_term,
-                    targets: master.known_masters.other_masters(master.target),
-                    pending_master: Some(master.target.clone()),
-                    reattach_spread: master.reattach_spread,
+                    targets: context.known_masters.other_masters(context.target),
+                    pending_master: Some(context.target.clone()),
+                    reattach_spread: context.reattach_spread,
                 }));
             }
         }
         let call = client.attach(tokio_stream::once(request).chain(ReceiverStream::new(outbound)));
+        // Second wait: the master accepts the gRPC call.
         let answer = timeout_at(call_deadline, call)
             .await
-            .map_err(|_| timeout_error(master.answer_timeout))?
+            .map_err(|_| record_timeout(context.answer_timeout))?
             .map_err(|status| anyhow!(search::describe_error(&status)))?;
         // This master is alive, so the watches stop. If it is slow to decide, it is a busy leader.
-        master.scope.send_replace(None);
+        leader_watches.send_replace(None);
         search::check_grpc(&answer)?;
         let mut inbound = answer.into_inner();
+        // Third wait: the master confirms or refuses the attachment.
         let first_message = timeout_at(started_at + decision_timeout, inbound.message())
             .await
-            .map_err(|_| timeout_error(decision_timeout))?
+            .map_err(|_| record_timeout(decision_timeout))?
             .map_err(|status| anyhow!(search::describe_error(&status)))?;
         anyhow::Ok(Handshake {
             inbound,
@@ -226,47 +237,51 @@ async fn exchange_messages(
             own_cluster,
         })
     };
+
+    // Run the handshake, unless the driver leaves the stream first.
     let Handshake {
         mut inbound,
         first_message,
         own_cluster,
     } = tokio::select! {
         answer = handshake => {
-            attempt.timed_out = has_timed_out;
+            outcome.timed_out = has_timed_out;
             answer?
         }
         leave = wait_for_leave(stream, leave_requests) => {
-            attempt.note_leave_request(leave);
+            outcome.note_leave_request(leave);
             return Ok(());
         }
     };
     if let Some(first) = &first_message {
-        attempt.is_own_cluster = !own_cluster.is_empty() && first.cluster_id == own_cluster;
+        outcome.is_own_cluster = !own_cluster.is_empty() && first.cluster_id == own_cluster;
         // Masters of earlier releases ignore `own_cluster_only`, so the agent compares the clusters too.
-        if is_learnt && !attempt.is_own_cluster {
+        if is_learnt_address && !outcome.is_own_cluster {
             bail!(
                 "this master is not of the agent's cluster; to join its cluster, name it in --master"
             );
         }
     }
+
+    // The handshake is over. Pass each message to the driver, beginning with the master's decision.
     let mut transfer = TransferMonitor::default();
     let mut next_message = first_message;
     while let Some(envelope) = next_message {
         if let Some(Message::Ping(ping)) = &envelope.message {
-            master.known_masters.learn_members(&ping.member_addresses);
+            context.known_masters.learn_members(&ping.member_addresses);
         }
         let is_attached = matches!(envelope.message, Some(Message::Attached(_)));
         if let Some(message) = &envelope.message {
-            attempt.note_message(message);
+            outcome.note_message(message);
             transfer.note_message(message, tokio::time::Instant::now());
         }
         if changes_watches(&envelope) {
-            let other_masters = master.known_masters.other_masters(master.target);
+            let other_masters = context.known_masters.other_masters(context.target);
             watch_for_next_leader(
-                master.scope,
+                leader_watches,
                 &envelope,
                 other_masters,
-                attempt.reattach_spread,
+                outcome.reattach_spread,
             );
         }
         if events
@@ -276,32 +291,32 @@ async fn exchange_messages(
         {
             return Ok(());
         }
-        if is_attached && !attempt.was_attached {
-            attempt.was_attached = true;
-            search.log_attached(master.address);
+        if is_attached && !outcome.was_attached {
+            outcome.was_attached = true;
+            search.log_attached(context.address);
         }
         // While a large message arrives, the driver must know that the master is not silent.
-        let mut report_bytes = || {
+        let mut report_progress = || {
             if transfer.take_due_report(tokio::time::Instant::now()) {
                 // A driver whose queue is full has messages of this stream to read.
                 let _ = events.try_send(StreamEvent::Receiving(stream));
             }
         };
-        report_bytes();
+        report_progress();
         tokio::select! {
             // Once the agent leaves the stream, the master's pending messages no longer matter.
             biased;
             leave = wait_for_leave(stream, leave_requests) => {
-                attempt.note_leave_request(leave);
+                outcome.note_leave_request(leave);
                 return Ok(());
             }
-            next = arrivals.read_with_progress(inbound.message(), report_bytes) => {
+            next = arrivals.read_with_progress(inbound.message(), report_progress) => {
                 next_message = next.map_err(|status| anyhow!(search::describe_error(&status)))?;
             }
         }
     }
     // A refusal ends the stream; the leave request that it triggers names the actual leader.
-    attempt.note_leave_request(wait_for_late_leave(stream, leave_requests).await);
+    outcome.note_leave_request(wait_for_late_leave(stream, leave_requests).await);
     Ok(())
 }
 

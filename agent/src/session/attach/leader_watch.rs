@@ -3,6 +3,9 @@
 //! A frozen or unplugged master closes no connection, so the agent would wait for a timeout. Example: the agent is
 //! attached to master 1 in term 7, and watches 2 and 3. Master 1 freezes and 2 is elected. Master 3 sends the *hint*
 //! "master 2 leads term 8", and the agent attaches there immediately. Its term is checked as at any attachment.
+//!
+//! In a large cluster, the leader sends a *reattach spread*: the period over which agents spread their reconnects, so
+//! that they do not overload a master. The delays here grow with that period. In a small cluster it is zero.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -28,12 +31,16 @@ use super::search;
 const SEARCH_DELAY: Duration = Duration::from_millis(200);
 /// The least time between an attachment and its watches, so that their handshakes delay no failover.
 const ATTACHED_DELAY: Duration = Duration::from_millis(100);
+/// The first pause between two attempts at one master, in a small cluster.
+const RETRY_MIN: Duration = Duration::from_millis(200);
 /// The longest pause between two attempts at one master, in a small cluster.
 const RETRY_MAX: Duration = Duration::from_secs(2);
 /// The time for the first hint, in a small cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Watches are opened this many times more slowly than agents attach again.
 const SPREAD_FACTOR: u32 = 4;
+/// A large cluster adds this many times the period over which watches are opened to `RETRY_MAX`.
+const RETRY_SPREADS_MAX: u32 = 4;
 /// The limit of open watches in a small cluster: all followers of seven masters. In a large cluster the limit is 1.
 const WATCHES_MAX: usize = 6;
 /// After the leader itself has answered this often at an address, the address is no longer watched: it is an alias of
@@ -80,7 +87,10 @@ impl WatchScope {
         match self.pending_master {
             Some(_) => SEARCH_DELAY + spread + jitter(spread),
             None => {
-                ATTACHED_DELAY + spread * 2 + jitter(ATTACHED_DELAY * 2 + spread * SPREAD_FACTOR)
+                // The other agents may still be attaching, so the watches start well after that period.
+                let delay_min = ATTACHED_DELAY + spread * 2;
+                let jitter_max = ATTACHED_DELAY * 2 + spread * SPREAD_FACTOR;
+                delay_min + jitter(jitter_max)
             }
         }
     }
@@ -107,6 +117,7 @@ pub(super) async fn next_hint(
             biased;
             Ok(()) = scopes.changed() => {}
             Some(hint) = hint => return hint,
+            // There is nothing to watch and the scope can no longer change, so no hint will ever come.
             else => pending::<()>().await,
         }
     }
@@ -140,8 +151,12 @@ async fn watch_master(
     scope: &WatchScope,
     last_hint: Option<&LeaderHint>,
 ) -> Option<LeaderHint> {
-    let spread = scope.reattach_spread * SPREAD_FACTOR;
-    let mut backoff = Backoff::new(SEARCH_DELAY + spread, RETRY_MAX + spread * SPREAD_FACTOR);
+    let watch_spread = scope.reattach_spread * SPREAD_FACTOR;
+    // The pause between attempts grows from 0.2 to 2 s in a small cluster, and from 4.2 to 18 s with a reattach spread
+    // of 1 s.
+    let pause_min = RETRY_MIN + watch_spread;
+    let pause_max = RETRY_MAX + watch_spread * RETRY_SPREADS_MAX;
+    let mut backoff = Backoff::new(pause_min, pause_max);
     let mut n_leader_answers = 0;
     sleep(scope.start_delay()).await;
     while n_leader_answers < LEADER_ANSWERS_MAX {

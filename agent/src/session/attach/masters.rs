@@ -91,11 +91,13 @@ pub struct MasterList {
     configured: Vec<String>,
     /// The addresses of the configured names at their last lookup.
     resolved: Vec<Target>,
-    /// The members that the leader sent. Empty as long as `--master` names none of them: it is then taken for the
-    /// address of a proxy, which the agent must not bypass.
+    /// The members that the leader sent. They are kept only once `--master` has named one of them, which shows that the
+    /// agent reaches the masters directly. Until then this list is empty, because `--master` may be the address of a
+    /// proxy, which the agent must not bypass.
     members: Vec<String>,
-    /// Whether the leader has named several members, and `--master` none of them.
-    is_behind_proxy: bool,
+    /// Whether `--master` names no member, and so is taken for a proxy, and the cluster has several members. Only with
+    /// several members can a second connection to the proxy reach a different master.
+    has_proxy_to_several_masters: bool,
     /// The master of the last attachment that ended.
     lost_leader: Option<Target>,
     file: Option<PathBuf>,
@@ -110,7 +112,7 @@ impl MasterList {
             configured,
             resolved: Vec::new(),
             members: Vec::new(),
-            is_behind_proxy: false,
+            has_proxy_to_several_masters: false,
             lost_leader: None,
             file: None,
             save_task: None,
@@ -196,7 +198,7 @@ impl MasterList {
             .into_iter()
             .filter(|target| !is_resolved(target));
         let mut targets: Vec<Target> = unresolved.chain(self.resolved.iter().cloned()).collect();
-        let has_only_proxy = self.is_behind_proxy && targets.len() <= 1;
+        let has_only_proxy = self.has_proxy_to_several_masters && targets.len() <= 1;
         if !has_only_proxy {
             targets.retain(|target| !target.is_same_master(current));
         }
@@ -217,10 +219,11 @@ impl MasterList {
             self.configured.contains(member)
                 || self.resolved.iter().any(|target| target.is_at(member))
         };
-        // The agent reaches the masters directly, without a proxy, if `--master` has ever named a member.
+        // The agent reaches the masters directly, without a proxy, if `--master` has ever named a member. Members are
+        // kept only in that case, so having any means that it has happened before.
         let was_direct = !self.members.is_empty();
         let is_direct = was_direct || members.iter().any(is_configured);
-        self.is_behind_proxy = !is_direct && members.len() > 1;
+        self.has_proxy_to_several_masters = !is_direct && members.len() > 1;
         if is_direct && self.members != members {
             self.members = members.to_vec();
             self.save();

@@ -12,6 +12,9 @@
 //! the leader has accepted its stream. The *driver* is the task that runs the state machine.
 //!
 //! A *leader watch* is an idle stream to another master, on which that master names a new leader in a *hint*.
+//!
+//! The *reattach spread* is a period that the leader announces. Agents that lose the leader reconnect at random times
+//! within it, so that they do not all reach its successor at once.
 
 mod attempt;
 mod leader_watch;
@@ -88,6 +91,17 @@ pub fn dial(
 
 /// Maintains a stream to the leader until the receiver of `events` is dropped. A new agent is one without an id.
 /// `dial` makes the channels of attachments, and `dial_watch` those of leader watches.
+///
+/// The outer loop runs rounds, with a growing pause between them. The middle loop takes each master of a round. The
+/// inner loop makes one attempt in each pass, and repeats if the outcome names a master to try next:
+///
+/// | outcome of the attempt | next step |
+/// |---|---|
+/// | attached, until a hint named a new leader | try that leader immediately, and then all masters |
+/// | attached, until the stream ended without a hint | pause within the reattach spread, and begin a new round |
+/// | the leader is overloaded | wait, and try the same master again |
+/// | a hint or a redirect names another master | try that master |
+/// | any other failure | go on with the round |
 pub async fn keep_attached(
     mut masters: MasterList,
     dial: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
@@ -101,7 +115,9 @@ pub async fn keep_attached(
     let mut last_stream = StreamNo(0);
     let mut search = LeaderSearch::begin(Instant::now());
     let mut timeouts = AnswerTimeouts::at_start(is_new_agent);
+    // The last hint that ended a stream.
     let mut last_hint: Option<LeaderHint> = None;
+    // The spread that the leader of the last attachment announced.
     let mut reattach_spread = Duration::ZERO;
     while !events.is_closed() {
         let mut round = masters.targets_for_round();
@@ -121,18 +137,18 @@ pub async fn keep_attached(
                 last_stream = StreamNo(last_stream.0 + 1);
                 let timeout = timeouts.take_for_attempt(&address);
                 // On this channel the attempt tells the leader watches which masters to watch.
-                let (scope, scopes) = watch::channel(None);
+                let (watch_scope_sender, watch_scope_receiver) = watch::channel(None);
                 // This future owns the watches. It lives until after the random pause below, so that the agents of a
                 // killed leader do not all close their watches together.
                 let mut next_hint = Box::pin(leader_watch::next_hint(
                     &dial_watch,
-                    scopes,
+                    watch_scope_receiver,
                     last_hint.clone(),
                 ));
                 let context = AttemptContext {
                     address: &address,
                     target: &target,
-                    scope: &scope,
+                    scope: &watch_scope_sender,
                     reattach_spread,
                     known_masters: &mut masters,
                     channel: dial(&target.address, target.socket),
@@ -146,34 +162,36 @@ pub async fn keep_attached(
                     &mut search,
                     &mut next_hint,
                 );
-                let attempt = attempt.await;
-                let reason = attempt
+                let outcome = attempt.await;
+                let reason = outcome
                     .reason
                     .unwrap_or_else(|| "the stream ended".to_owned());
-                let has_hint = attempt.new_leader_hint.is_some();
-                if let Some(successor) = attempt.new_leader_hint {
+                let has_hint = outcome.new_leader_hint.is_some();
+                if let Some(successor) = outcome.new_leader_hint {
                     next = Some(successor.target.clone());
                     // Following this hint is the first redirect of a new series.
                     n_redirects = 1;
                     last_hint = Some(successor);
                 }
-                if attempt.was_attached {
+                if outcome.was_attached {
                     tracing::info!(master = address, why = reason, "detached");
                     search = search.restart(Instant::now());
-                    timeouts = AnswerTimeouts::after_attachment(attempt.reattach_spread);
+                    timeouts = AnswerTimeouts::after_attachment(outcome.reattach_spread);
                     masters.note_lost_leader(target);
-                    reattach_spread = attempt.reattach_spread;
+                    reattach_spread = outcome.reattach_spread;
                     if has_hint {
                         // No pause here: the master that sent the hint has already delayed it to spread the reconnects.
                         backoff.reset();
                         round = masters.targets_for_round();
+                        // `next` already holds the new leader, so it is tried before the refilled round.
                         continue;
                     }
                     tokio::time::sleep(jitter(reattach_spread)).await;
                     backoff.reset();
                     break 'round;
                 }
-                let is_follower = attempt.is_follower;
+                // The attempt ended before the agent was attached.
+                let is_follower = outcome.is_follower;
                 search.record_failure(
                     &address,
                     AttachFailure {
@@ -181,18 +199,21 @@ pub async fn keep_attached(
                         is_follower,
                     },
                 );
-                if let Some(delay) = attempt.retry_after {
+                if let Some(delay) = outcome.retry_after {
                     // The leader is overloaded, and has asked the agent to call again later.
                     timeouts.note_deferred(&address, timeout);
+                    // This only logs the failures so far. Otherwise they would not be logged for as long as the leader
+                    // keeps deferring the agent, because the round does not end during that time.
                     search.end_round(Instant::now());
                     tokio::time::sleep(delay / 2 + jitter(delay / 2)).await;
-                    next = Some(target).filter(|_| !events.is_closed());
-                } else if attempt.timed_out {
+                    let is_driver_running = !events.is_closed();
+                    next = is_driver_running.then_some(target);
+                } else if outcome.timed_out {
                     timeouts.note_unanswered(&address, timeout);
                 } else if !has_hint && n_redirects < REDIRECTS_MAX {
-                    next = attempt
+                    next = outcome
                         .redirect
-                        .map(|redirect| Target::new(&redirect, attempt.is_own_cluster));
+                        .map(|redirect| Target::new(&redirect, outcome.is_own_cluster));
                     n_redirects += 1;
                 }
             }

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// agent waits for a commit.
 const TIMEOUT_FIRST: Duration = Duration::from_secs(2);
 /// The timeout is doubled up to this for a master that did not answer. A new agent begins with it.
-const TIMEOUT_MAX: Duration = Duration::from_secs(8);
+const DOUBLED_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 /// Agents that lose their leader spread their return over some time. The timeout grows by this multiple of that time.
 const REATTACH_SPREADS: u32 = 3;
 /// The timeout of a new agent at a busy leader. The agent cannot know how many others register, and has no tasks that
@@ -34,7 +34,7 @@ impl AnswerTimeouts {
         Self {
             is_new_agent,
             timeout_min: if is_new_agent {
-                TIMEOUT_MAX
+                DOUBLED_TIMEOUT_MAX
             } else {
                 TIMEOUT_FIRST
             },
@@ -42,9 +42,12 @@ impl AnswerTimeouts {
         }
     }
 
+    /// The timeouts of an agent that was attached and has lost its leader. `reattach_spread` is the time over which the
+    /// agents spread their return. It is longer in a large cluster, whose masters therefore get longer to answer.
     pub(super) fn after_attachment(reattach_spread: Duration) -> Self {
         Self {
-            timeout_min: (TIMEOUT_FIRST + reattach_spread * REATTACH_SPREADS).min(TIMEOUT_MAX),
+            timeout_min: (TIMEOUT_FIRST + reattach_spread * REATTACH_SPREADS)
+                .min(DOUBLED_TIMEOUT_MAX),
             ..Self::at_start(false)
         }
     }
@@ -65,7 +68,7 @@ impl AnswerTimeouts {
 
     pub(super) fn note_unanswered(&mut self, address: &str, timeout: Duration) {
         self.slow_masters
-            .insert(address.to_owned(), (timeout * 2).min(TIMEOUT_MAX));
+            .insert(address.to_owned(), (timeout * 2).min(DOUBLED_TIMEOUT_MAX));
         self.extend_for_new_agent();
     }
 

@@ -30,7 +30,7 @@ pub(super) fn decode_launch(
         &launch.framework_id,
         launch.generation,
         launch.task_info,
-        |task| defect(task, support),
+        |task| defect_outside_group(task, support),
     )?;
     let init_steps_and_sidecars = task.members().iter().map(|it| MemberSpec {
         name: it.name.clone(),
@@ -106,25 +106,25 @@ fn decode_framework(info: &Bytes) -> DecodedFramework {
     }
 }
 
-/// Decodes a task to launch; `defect` returns why this agent cannot run it.
+/// Decodes a task to launch; `find_defect` returns why this agent cannot run it.
 fn decode_task(
     framework: &str,
     generation: u64,
     task_info: Bytes,
-    defect: impl Fn(&v1::TaskInfo) -> Option<String>,
+    find_defect: impl Fn(&v1::TaskInfo) -> Option<String>,
 ) -> Result<(GroupMember, v1::TaskInfo), MessageError> {
     // Without a task id, no status update could report that the rest is invalid.
     let task = v1::TaskInfo::decode(task_info.clone())
         .map_err(|_| MessageError::Missing("a readable task_info"))?;
     let plans = CheckPlans::for_task(&task);
-    let defect = defect(&task).or_else(|| plans.as_ref().err().map(ToString::to_string));
+    let defect = find_defect(&task).or_else(|| plans.as_ref().err().map(ToString::to_string));
     let plans = plans.unwrap_or_default();
     let decoded = GroupMember {
         id: launch_id(framework, &task.task_id.value, generation)?,
         kill_grace: kill_grace(&task),
         task_info,
-        health: plans.health.map(|(_, rule)| rule),
-        check: plans.check.map(|(_, status)| status),
+        health: plans.health.map(|(_plan, rule)| rule),
+        check: plans.check.map(|(_plan, initial_status)| initial_status),
         // Zero means no limit, as in Mesos.
         max_completion: duration_ms(
             task.max_completion_time
@@ -146,8 +146,8 @@ fn duration_ms(duration: Option<&v1::DurationInfo>) -> Option<DurationMs> {
     Some(DurationMs(nanoseconds / 1_000_000))
 }
 
-/// Returns the reason why an agent with these features cannot run a task, if any.
-fn defect(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
+/// Returns the reason why an agent with these features cannot run a task that is in no group, if any.
+fn defect_outside_group(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
     let is_in_group = false;
     if let Err(error) = validate_extension(task, is_in_group) {
         return Some(error.to_string());

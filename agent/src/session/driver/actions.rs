@@ -48,9 +48,12 @@ impl<H: Host> Driver<H> {
     /// Prepares the process that `id` names: a task's own command, a member, or an executor.
     fn prepare(&mut self, id: &LaunchId) {
         let durable = self.core.durable();
+        // `resolve` finds the task to which the process belongs; `member` is `None` for the task's own command. If
+        // the process belongs to no task, it is prepared as an executor below.
         if let Some((task, member)) = MemberRef::resolve(durable, id)
             && let Some((agent_id, launch, info)) = self.launch_details(&task.launch.id)
         {
+            // `progress` tracks the init steps and sidecars, and exists only if the task has some.
             let has_members = task.progress.is_some();
             if has_members {
                 // The driver assigns GPUs whenever it writes a checkpoint. A restarted agent may prepare the next

@@ -33,7 +33,8 @@ impl<H: Host> Driver<H> {
         });
         let newest = instances.max_by_key(|(id, _)| id.generation);
         let (id, executor) = newest.ok_or(CallError::ExecutorUnknown)?;
-        // If the call needs a token, that must have been issued to this very instance.
+        // `call.instances` describes the instances for which the caller may act. If the call needs a token, the token
+        // must have been issued to this instance, and not to an earlier run of the same executor.
         call.instances.check_instance(id, executor.container)?;
         Ok(id.clone())
     }
@@ -41,13 +42,15 @@ impl<H: Host> Driver<H> {
     /// Turns an executor's call into an input of `batch`. It is answered when the step is carried out.
     pub(super) fn add_executor_call(&mut self, call: ExecutorCall, batch: &mut Batch) {
         let caller = self.calling_instance(&call);
-        let subscriber = caller.clone().and_then(|id| {
+        // Any running executor may subscribe. For the other calls it must already have an open event stream.
+        let subscribed_caller = caller.clone().and_then(|id| {
             if self.executor_streams.is_open(&id) {
                 Ok(id)
             } else {
                 Err(CallError::NotSubscribed)
             }
         });
+        // Each arm adds an input to the batch only if the call is admitted. Otherwise the error becomes the answer.
         match call.request {
             ExecutorRequest::Subscribe {
                 tasks,
@@ -73,7 +76,7 @@ impl<H: Host> Driver<H> {
             }
             ExecutorRequest::Update { status, answer } => {
                 let admission =
-                    subscriber.and_then(|id| self.check_backlog(&id, &status).map(|()| id));
+                    subscribed_caller.and_then(|id| self.check_backlog(&id, &status).map(|()| id));
                 if admission.is_err() {
                     counters::count_refused_update();
                 }
@@ -86,9 +89,9 @@ impl<H: Host> Driver<H> {
                 batch.answer_after_step(answer, result);
             }
             ExecutorRequest::Message { data, answer } => {
-                counters::count_framework_message(subscriber.is_ok());
+                counters::count_framework_message(subscribed_caller.is_ok());
                 let result =
-                    subscriber.map(|id| batch.inputs.push(Input::ExecutorMessage(id, data)));
+                    subscribed_caller.map(|id| batch.inputs.push(Input::ExecutorMessage(id, data)));
                 batch.answer_after_step(answer, result);
             }
         }
@@ -132,6 +135,7 @@ impl<H: Host> Driver<H> {
         let context = StatusContext {
             agent_id: agent_id.unwrap_or_default(),
             executor_id: id.key.task.to_string(),
+            // `calling_instance` has just found this executor, so the placeholder id 0 is never used.
             container: executor.map_or(ContainerId(0), |executor| executor.container),
             executor_pid: executor.and_then(|executor| match executor.phase {
                 ExecutorPhase::Started(process) => Some(process.pid),

@@ -73,11 +73,11 @@ impl<H: Host> Driver<H> {
     /// When the records are too large for the log, or a write was interrupted.
     pub(super) async fn checkpoint(
         &mut self,
-        volumes: Vec<Bytes>,
+        volumes_to_destroy: Vec<Bytes>,
         mut records: Vec<Record>,
         actions: Vec<Action>,
     ) -> anyhow::Result<Vec<Action>> {
-        self.volumes_to_destroy.extend(volumes);
+        self.volumes_to_destroy.extend(volumes_to_destroy);
         if self.outage.is_none() {
             // A step that only records acknowledgements of status updates is not written now. `due` keeps its records,
             // and returns them with those of a later step.
@@ -152,6 +152,8 @@ impl<H: Host> Driver<H> {
             }
             self.wait_for_space(&error).await;
         }
+        // The records may launch or end tasks. The step's actions follow this write and hand new tasks to their
+        // executors, so the GPUs are reassigned here, and each executor gets the limits and volumes of its new tasks.
         self.host.assign_gpus(self.core.durable());
         self.grant_resources(records);
         loop {

@@ -1,5 +1,8 @@
-//! The driver's part of an *inventory*: the full report of tasks and reservations that a cluster requests after it was
-//! restored from a backup. The driver stores the reservations that leaders send, and adds them to that report.
+//! The agent's file of reservations, and the completion of its inventory.
+//!
+//! An *inventory* is the full report of tasks and reservations that a cluster requests after it was restored from a
+//! backup. The driver, which is the agent's event loop, stores the reservations whenever a leader sends them. Before an
+//! inventory is sent, the driver adds those reservations, the frameworks and the last statuses of the tasks to it.
 
 use bytes::Bytes;
 use regency_rpc::proto::regency::agent::v1 as rpc;
@@ -16,7 +19,8 @@ pub(super) struct Reservations {
     record: ReservationRecord,
     /// The newest encoded reservations, if they could not be written.
     unwritten: Option<Bytes>,
-    /// The volumes that the last request for an inventory named.
+    /// The volumes that the last request for an inventory named. The file may be outdated, so the inventory also
+    /// reports those of them that have data on this agent but are missing from the file.
     pub(super) known_volumes: Vec<Bytes>,
 }
 

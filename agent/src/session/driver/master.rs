@@ -1,8 +1,11 @@
 //! The driver's side of the master stream: received messages become inputs of the state machine, whose output is sent.
 //!
-//! The *driver* is the event loop around the agent's state machine. When the agent attaches, it sends its *cursors*
-//! (the numbers of its last command and report) and a *digest* of its tasks. The master may then request a *Resync*,
-//! the full list of what the agent runs. An *outage* is a time in which checkpoints cannot be written.
+//! The *driver* is the event loop around the agent's state machine. The agent *attaches* to the leading master by
+//! opening a stream and sending an `Attach` message. The master may then request a *Resync*, the full list of what the
+//! agent runs. The driver leaves a stream if the master sends an invalid message or stops reading.
+//!
+//! The driver also passes status between the master and `regency discovery`, a separate process on this machine that
+//! listens on local ports and forwards their connections to the instances of apps.
 
 use prost::Message as _;
 use regency_agent_core::{AgentMessage, Input, StreamNo};
@@ -47,6 +50,7 @@ impl<H: Host> Driver<H> {
         batch.bytes += message.encoded_len();
         self.take_driver_fields(&mut message);
         match convert::from_master(message, &self.constants.support) {
+            // The fence names the sender's cluster and term, so that the state machine can detect a stale master.
             Ok((fence, mut message)) => {
                 if let Some(grace) = self.constants.docker_stop_timeout {
                     docker::set_default_grace(&mut message, grace);
@@ -80,7 +84,8 @@ impl<H: Host> Driver<H> {
         }
     }
 
-    /// Sends a message, if the stream is still the one in use.
+    /// Sends a message of the state machine, if the stream is still the one in use. The message is first adjusted for
+    /// what only the driver knows, such as the stored reservations and the condition of the disk.
     pub(super) fn send(&mut self, stream: StreamNo, message: AgentMessage) {
         let Some((current, outbound)) = &self.stream else {
             return;
@@ -90,18 +95,22 @@ impl<H: Host> Driver<H> {
         }
         let agent_id = self.core.durable().agent_id.as_ref();
         let mut message = convert::to_master(message, &self.constants, agent_id);
-        // Pongs and messages of executors may be lost, so they are dropped before they fill the queue.
+        // The last places in the outbound queue are reserved for messages that must arrive. Pongs and messages of
+        // executors may be lost, so they are dropped when only that reserve is left.
         if must_drop_to_keep_reserve(&message, outbound) {
             ::metrics::counter!(crate::metrics::MESSAGES_SHED_TOTAL).increment(1);
             return;
         }
-        // A Resync for a restored cluster also gets last statuses, frameworks and reservations.
+        // A cluster that was restored from a backup requests an *inventory*: a Resync that also has the last statuses
+        // of tasks, the frameworks and the reservations. This call leaves all other messages unchanged.
         self.complete_inventory(&mut message);
-        if self.outage.is_some()
+        let are_checkpoints_failing = self.outage.is_some();
+        if are_checkpoints_failing
             && let Some(rpc::agent_message::Message::Attach(attach)) = &mut message.message
         {
-            // During an outage the digest includes unwritten changes and the cursors do not. The masters would report
-            // that as a bug.
+            // An `Attach` has the sequence numbers of the last checkpointed command and report, and a digest of the
+            // tasks in memory. The digest now includes changes that are not checkpointed, so it is left out. Otherwise
+            // the masters would report the mismatch as a bug.
             attach.digest.clear();
         }
         let messages = if self.master_accepts_split_resync {
@@ -110,7 +119,7 @@ impl<H: Host> Driver<H> {
             vec![message]
         };
         for message in messages {
-            // Lost messages are sent again after the next attachment, which compares cursors.
+            // Lost messages are sent again after the next attachment, when both sides compare sequence numbers.
             match outbound.try_send(message) {
                 Ok(()) => {}
                 // The stream ended; an event will report that shortly.
@@ -123,8 +132,9 @@ impl<H: Host> Driver<H> {
         }
     }
 
-    /// Tells this machine's `regency discovery` whether the agent is attached. If the ports that the discovery has not
-    /// bound have changed, reports them without waiting for a ping, since the placement of tasks depends on them.
+    /// Lets `regency discovery` know whether the agent is attached. In the other direction, reports to the master when
+    /// the set of ports that `regency discovery` could not bind has changed. That report does not wait for the next
+    /// ping, because the placement of tasks depends on those ports.
     pub(super) fn report_discovery(&mut self) {
         let is_attached = self.core.attached_to().is_some();
         let status = &self.constants.discovery;
@@ -153,7 +163,7 @@ impl<H: Host> Driver<H> {
         }
     }
 
-    /// Gives a stream up, to look for another master.
+    /// Gives a stream up, to look for another master. `hint` is the `host:port` of the master to try first.
     pub(super) fn leave_stream(&mut self, stream: StreamNo, reason: String, hint: Option<String>) {
         self.drop_sender_if_current(stream);
         // The channel is full only when streams end faster than they can be left; this stream is then ending anyway.

@@ -4,7 +4,7 @@
 //! after that. New inputs gather during a sync, so a busy agent syncs once for many of them.
 //!
 //! * `batch`: the inputs of a step. `master`: messages from and to the master. `calls`: calls of executors.
-//! * `grants`: resources that executors get with their tasks. `task_output`: the data of tasks that finish.
+//! * `grants`: resources that executors get with their tasks. `task_output`: the output files of tasks.
 //! * `disk`: checkpoint writes, and their failures. `slow_write`: keep-alives during a write.
 //! * `inventory`: the record of reservations, and what a restored cluster is sent.
 //! * `actions`: all other actions.
@@ -86,6 +86,7 @@ pub(crate) struct Driver<H> {
     /// Takes requests to close a stream.
     leave_requests: mpsc::Sender<LeaveRequest>,
     was_attached: bool,
+    /// Whether a full disk has been reported in the log and the metrics, so that each change is reported only once.
     disk_full: bool,
     /// The hostname of the master of the latest attachment.
     master_hostname: String,
@@ -153,16 +154,18 @@ impl<H: Host> Driver<H> {
         mut processes: BTreeMap<LaunchId, RecoveredProcess>,
     ) -> anyhow::Result<()> {
         let boot = self.constants.boot;
-        let mut outputs = Vec::new();
+        // A task that succeeds may leave a result in its *output file*, `$REGENCY_OUTPUT`. `collect_output` reads that
+        // file, and returns the input that passes its content to the state machine.
+        let mut output_file_inputs = Vec::new();
         for (id, process) in &mut processes {
             if let RecoveredProcess::Ended(exit, limitation, _) = process {
-                outputs.extend(self.collect_output(id, *exit, limitation));
+                output_file_inputs.extend(self.collect_output(id, *exit, limitation));
             }
         }
         let step = self.step(|core, cx| {
-            // `recover` ends the tasks whose processes have exited, and an ended task accepts no output data.
-            for output in outputs {
-                core.handle(output, cx);
+            // `recover` ends the tasks whose processes have exited, and an ended task accepts no output file.
+            for input in output_file_inputs {
+                core.handle(input, cx);
             }
             core.recover(boot, &processes, cx);
         });
@@ -270,8 +273,8 @@ impl<H: Host> Driver<H> {
             TaskEvent::Input(mut input) => {
                 match &mut input {
                     Input::Ended(id, exit, limitation) => {
-                        let output = self.collect_output(id, *exit, limitation);
-                        batch.inputs.extend(output);
+                        let output_file_input = self.collect_output(id, *exit, limitation);
+                        batch.inputs.extend(output_file_input);
                         self.clean_up_ended_launch(id);
                     }
                     Input::LaunchFailed(id, _) => {

@@ -64,8 +64,9 @@ impl StartCall {
         self.has_failed.store(true, Ordering::Relaxed);
     }
 
-    /// Marks the start as over, and makes the watcher poll. It is called again when a later `docker logs` ends, which
-    /// may mean that the container has ended.
+    /// Records that `docker start` is no longer running, and wakes the watcher so that it polls. The shim calls this
+    /// whenever its Docker client exits: first `docker start`, and later each `docker logs`. The later calls only wake
+    /// the watcher, because the container may have ended too.
     pub(crate) fn mark_ended(&self) {
         self.is_over.store(true, Ordering::Release);
         self.ended.notify_one();
@@ -100,9 +101,10 @@ pub(crate) struct ContainerWatcher {
     was_started: bool,
     /// Whether this watcher has tried to signal the container.
     was_stopped: bool,
-    /// The daemon failed to answer, or was slow: it may have restarted.
+    /// Whether an inspection has failed or was slow. `correct_for_daemon_restart` then distrusts an exit status of 0.
     daemon_may_have_restarted: bool,
-    /// Whether an inspection has failed. A slow answer does not count.
+    /// Whether an inspection has failed; a slow answer does not count. `never_started` then reports the container as
+    /// lost, because an outage of the daemon may have prevented its start.
     has_inspection_failed: bool,
     /// The time until the next poll.
     pause: Duration,
@@ -312,9 +314,9 @@ async fn ended_with_daemon(spec: &DockerSpec) -> bool {
     if !daemon.is_ok_and(|it| it.stops_containers()) {
         return false;
     }
-    // `--since=1` is a Unix time, so it selects all events. `--until=-2s` is two seconds from now: the client rounds it
-    // down to a second (`GetTimestamp` in moby's `api/types/time`), and it must still lie ahead, or the newest events
-    // are left out.
+    // `--since=1` is a Unix time, so it selects all events. A duration means that long ago, so the negative
+    // `--until=-2s` is two seconds in the future. The client rounds this time down to a second (`GetTimestamp` in
+    // moby's `api/types/time`), and it must still lie ahead; otherwise the newest events would be left out.
     let call = [
         "events",
         "--since=1",

@@ -35,6 +35,8 @@ use spec::DockerSpec;
 /// Limit of queued stop requests; each supersedes those before it.
 const STOPS_MAX: usize = 16;
 
+/// Waits for the agent's permission to start the container, starts it, and watches it until it ends. The result is
+/// written to files in `folder`, where the agent reads it.
 pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
     let Some((mut socket, spec)) = handshake::read_spec::<DockerSpec>()? else {
         return Ok(());
@@ -52,6 +54,8 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
             return Ok(follow::remove(&spec).await?);
         }
         files::create_private(&folder.join(STARTED_FILE))?;
+        // `ContainerOutput` runs `docker start`, and reports the progress of that call to the watcher through
+        // `start`.
         let start = Arc::new(StartCall::default());
         let output = ContainerOutput::start(&spec, outputs, Arc::clone(&start));
         let (stop_sender, stops) = mpsc::channel(STOPS_MAX);
@@ -68,6 +72,8 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
             }
         };
         output.finish().await;
+        // The exit file marks the result as complete, so two things are saved before it: the task's `$REGENCY_OUTPUT`
+        // file, and the resource limit for which the container was killed, if any.
         status_files::sync_output_file(&sandbox);
         if let Some(limitation) = &limitation {
             status_files::write_limitation(folder, limitation);
@@ -91,6 +97,8 @@ fn record_start(folder: &Path, container: &InspectedContainer, agent: Option<Uni
         // The agent may be gone by now; the container does not depend on it.
         let _ = socket.write_all(RUNNING.as_bytes());
         drop(socket);
+        // Standard input is another descriptor of the same socket. While it is open, the shim looks as if it had not
+        // started the container.
         close_stdin();
     }
 }

@@ -1,4 +1,5 @@
-//! Copying of a Docker container's output to its sandbox.
+//! Copying of a Docker container's output to its sandbox. This is normally done by the *shim*, the process that
+//! supervises the container.
 //!
 //! The output comes from a *call*, which is one run of Docker's command-line client. The first call is `docker start
 //! --attach`. If a call ends while the container runs, as when the daemon restarts, `docker logs --follow` takes over,
@@ -35,11 +36,11 @@ pub(crate) struct ContainerOutput {
 impl ContainerOutput {
     /// Starts the container with `docker start --attach`, and copies its output.
     pub(super) fn start(spec: &DockerSpec, outputs: Outputs, start: Arc<StartCall>) -> Self {
-        let mut call = vec!["start".to_owned(), "--attach".to_owned()];
+        let mut arguments = vec!["start".to_owned(), "--attach".to_owned()];
         if spec.is_interactive {
-            call.push("--interactive".to_owned());
+            arguments.push("--interactive".to_owned());
         }
-        Self::begin(spec, outputs, start, call)
+        Self::begin(spec, outputs, start, arguments)
     }
 
     /// Resumes copying the output of a container whose shim is gone, from where its files end.
@@ -55,22 +56,24 @@ impl ContainerOutput {
             metadata.and_then(|metadata| metadata.modified())
         });
         let last_write = mtimes.into_iter().flatten().max();
-        let call = follow_logs_arguments(last_write.unwrap_or_else(SystemTime::now));
+        let arguments = follow_logs_arguments(last_write.unwrap_or_else(SystemTime::now));
         let outputs = Outputs::for_docker(spec)?;
-        Ok(Self::begin(spec, outputs, Arc::default(), call))
+        // The container was started earlier, so no watcher waits for the result of a `docker start`.
+        let unwatched_start = Arc::new(StartCall::default());
+        Ok(Self::begin(spec, outputs, unwatched_start, arguments))
     }
 
     fn begin(
         spec: &DockerSpec,
         outputs: Outputs,
         start: Arc<StartCall>,
-        call: Vec<String>,
+        arguments: Vec<String>,
     ) -> Self {
         let container_ended = Arc::new(Notify::new());
         let mut calls = JoinSet::new();
         calls.spawn(copy_output(
             spec.clone(),
-            call,
+            arguments,
             start,
             Arc::clone(&container_ended),
             [outputs.stdout, outputs.stderr],
@@ -104,11 +107,13 @@ fn follow_logs_arguments(since: SystemTime) -> Vec<String> {
     vec!["logs".to_owned(), "--follow".to_owned(), since]
 }
 
-/// Runs `call`, and further calls as needed, until the container ends. `files` take stdout and stderr.
-/// `start` is shared with the task that watches the container's state, and wakes it whenever a call ends.
+/// Calls Docker with `arguments`, of which the first is the subcommand, and makes further calls as needed until the
+/// container ends. `files` receive stdout and stderr.
+///
+/// `start` is shared with the *watcher*, the task that polls the container's state.
 async fn copy_output(
     spec: DockerSpec,
-    mut call: Vec<String>,
+    mut arguments: Vec<String>,
     start: Arc<StartCall>,
     container_ended: Arc<Notify>,
     files: [File; 2],
@@ -116,15 +121,17 @@ async fn copy_output(
     let mut can_read_log = true;
     loop {
         let mut command = spec.client.command();
-        command.args(&call).arg(&spec.container);
+        command.args(&arguments).arg(&spec.container);
         let result = run_with_output_files(command, &files).await;
         let since = SystemTime::now();
         let code = result.as_ref().ok().and_then(ExitStatus::code);
-        let subcommand = call[0].as_str();
+        let subcommand = arguments[0].as_str();
         // Either the container did not start, or `docker start` passes on its exit status.
         if subcommand == "start" && code.is_some_and(|code| code != 0) {
             start.fail();
         }
+        // This also wakes the watcher. It is done after every call, not only after `docker start`, because the end of
+        // any call may mean that the container has ended.
         start.mark_ended();
         if subcommand == "logs" && !result.is_ok_and(|status| status.success()) {
             can_read_log = false;
@@ -140,8 +147,9 @@ async fn copy_output(
                 break;
             }
         }
-        // The daemon was restarted, and the container runs on. Not all log drivers can be read.
-        call = if can_read_log {
+        // The daemon was restarted, and the container still runs. `docker logs` is preferred, because it includes the
+        // output since the last call ended, but it does not work with every log driver.
+        arguments = if can_read_log {
             follow_logs_arguments(since)
         } else {
             ["attach", "--no-stdin", "--sig-proxy=false"]

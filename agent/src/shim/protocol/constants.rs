@@ -20,8 +20,9 @@ pub(crate) const CONTAINER_FLAG: &str = "--container";
 /// `--docker FOLDER` starts a Docker container and watches it until it ends.
 pub(crate) const DOCKER_FLAG: &str = "--docker";
 
-/// `--fork-server` runs the process from which the shims of tasks are forked. The flag is padded with spaces to the
-/// length of a folder's path, so that each fork can overwrite it with its own folder.
+/// `--fork-server` runs the process from which the shims of tasks are forked. A forked shim inherits the server's
+/// command line, and overwrites it in memory so that it reads `task-shim FOLDER` like that of any other shim. An
+/// argument cannot change its length, so the agent pads this flag with spaces to the length of a folder's path.
 pub(crate) const FORK_SERVER_FLAG: &str = "--fork-server";
 
 /// `--enter FD` is run by a child of a shim. It reads a command and its confinement from the file descriptor `FD`,
@@ -59,7 +60,8 @@ pub(crate) const LOG_FILE: &str = "shim.log";
 /// that an operator or executor launched, and for one with namespaces of its own.
 pub(crate) const COMMAND_FILE: &str = "command";
 
-/// Identifies the Docker container, if the shim runs one ([`crate::shim::docker::spec::DockerSpec`]).
+/// Identifies the Docker container ([`crate::shim::docker::spec::DockerSpec`]). Despite its name, it belongs to the
+/// mode [`DOCKER_FLAG`], not to [`CONTAINER_FLAG`].
 pub(crate) const CONTAINER_FILE: &str = "docker";
 
 /// Holds the output of `docker inspect` from just after the Docker container started.
@@ -91,5 +93,6 @@ pub(crate) const RUNNING: &str = "running\n";
 /// The signal that makes a shim kill its command and everything that descends from it.
 pub(crate) const DESTROY_SIGNAL: Signal = Signal::SIGUSR1;
 
-/// The file `$REGENCY_OUTPUT` in a sandbox. Running tasks keep it over an upgrade of the agent, so the name must not change.
+/// The file in the sandbox to which a task may write its result, at the path in `$REGENCY_OUTPUT`. The agent sends its
+/// content as the `data` of TASK_FINISHED. Tasks keep running while the agent is upgraded, so the name must not change.
 pub(crate) const OUTPUT_FILE: &str = ".regency-output";

@@ -44,25 +44,25 @@ impl OpenFile {
         Ok(Self { parts: vec![part] })
     }
 
-    /// Opens the file at `within` by means of `open`; for a rotated output, all of its remaining files. `path` only
-    /// names the file in errors.
+    /// Opens a file by means of `open`; for a rotated output, all of its remaining files.
     pub(super) fn with_rotated_files(
-        path: &str,
-        within: &Path,
+        path_for_errors: &str,
+        path_in_sandbox: &Path,
         open: impl Fn(&Path) -> Result<File, FileError>,
     ) -> Result<Self, FileError> {
-        let name = within.file_name().and_then(|name| name.to_str());
+        let name = path_in_sandbox.file_name().and_then(|name| name.to_str());
         let Some(name) = name.filter(|name| ROTATED_FILE_NAMES.contains(name)) else {
-            return Self::single(open(within)?, path);
+            return Self::single(open(path_in_sandbox)?, path_for_errors);
         };
         // During a rotation the files are being renamed, and do not match the index for a moment.
         let mut incomplete = None;
         for _ in 0..OPEN_ATTEMPTS_MAX {
-            let Some(offsets) = read_offsets(&within.with_file_name(name), &open) else {
+            let current_file = path_in_sandbox.with_file_name(name);
+            let Some(offsets) = read_offsets(&current_file, &open) else {
                 break;
             };
             let parts = open_indexed_parts(&offsets, |n| {
-                open(&within.with_file_name(Offsets::rotated_file_name(name, n))).ok()
+                open(&path_in_sandbox.with_file_name(Offsets::rotated_file_name(name, n))).ok()
             });
             if !parts.is_empty() {
                 let is_complete = parts.len() == offsets.newest_first().count();
@@ -77,7 +77,7 @@ impl OpenFile {
         match incomplete {
             // Files that are still missing after the retries were deleted, not renamed.
             Some(file) => Ok(file),
-            None => Self::single(open(within)?, path),
+            None => Self::single(open(path_in_sandbox)?, path_for_errors),
         }
     }
 
@@ -131,6 +131,7 @@ impl Read for OffsetReader<'_> {
     }
 }
 
+/// Reads the index beside an output. Returns `None` if the index is missing or invalid.
 fn read_offsets(
     output: &Path,
     open: &impl Fn(&Path) -> Result<File, FileError>,
@@ -138,8 +139,8 @@ fn read_offsets(
     let name = Offsets::index_file_name(output.file_name()?.to_str()?);
     let file = open(&output.with_file_name(name)).ok()?;
     let mut text = String::new();
-    let mut part = file.take(OFFSETS_BYTES_MAX);
-    part.read_to_string(&mut text).ok()?;
+    let mut reader = file.take(OFFSETS_BYTES_MAX);
+    reader.read_to_string(&mut text).ok()?;
     Offsets::parse(&text)
 }
 
@@ -147,12 +148,12 @@ fn read_offsets(
 /// files, oldest first.
 fn open_indexed_parts(offsets: &Offsets, open: impl Fn(usize) -> Option<File>) -> Vec<FilePart> {
     let mut parts: Vec<FilePart> = Vec::new();
-    for (n, begin) in offsets.newest_first().enumerate() {
+    for (n, entry) in offsets.newest_first().enumerate() {
         let file = open(n).filter(|file| {
             file.metadata()
-                .is_ok_and(|metadata| metadata.ino() == begin.inode)
+                .is_ok_and(|metadata| metadata.ino() == entry.inode)
         });
-        let part = file.and_then(|file| FilePart::new(file, begin.offset).ok());
+        let part = file.and_then(|file| FilePart::new(file, entry.offset).ok());
         let newer_begin = parts.last().map(|newer| newer.begin);
         // Bytes written after a file's rotation are ignored. A truncated file would leave a gap, and ends the list.
         let part = part.filter(|part| newer_begin.is_none_or(|offset| part.end >= offset));

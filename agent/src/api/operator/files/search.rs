@@ -1,4 +1,8 @@
 //! The search for sandboxes by the id of their executor, which also finds those of tasks that the agent has forgotten.
+//!
+//! It walks the work directory, where a sandbox is
+//! `slaves/AGENT/frameworks/FRAMEWORK/executors/EXECUTOR/runs/CONTAINER`. There is one `AGENT` directory for each id
+//! that this agent has had.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -47,7 +51,8 @@ impl<'a> SandboxQuery<'a> {
 }
 
 impl FileBrowser {
-    /// Lists the matching sandboxes that the caller may read, sorted by path.
+    /// Lists the matching sandboxes that the caller may read, sorted by path. `path` is the text from which `query` was
+    /// parsed, and is used only in errors.
     pub(super) fn search(
         &self,
         path: &str,

@@ -34,6 +34,7 @@ pub(crate) struct LimitRules {
     pub(crate) is_swap_limited: bool,
 }
 
+/// The CPU, memory and GPU options of `docker create` for a task or an executor.
 pub(super) fn task_options(
     task: &v1::TaskInfo,
     settings: &ContainerSettings,
@@ -47,10 +48,10 @@ pub(super) fn task_options(
         parameters,
     )?;
     let task_limits = ResourceLimits::new(&allocated.resources, &task.limits)?;
-    // The settings override the limits of an executor, which also needs room for its tasks.
-    let limits = settings.resource_limits.unwrap_or(task_limits);
-    let rules = settings.limits;
-    Ok(cpu_and_memory_options(&limits, rules)
+    // An executor also needs room for its tasks, so its settings have limits that replace those of its own resources.
+    let effective_limits = settings.resource_limits.unwrap_or(task_limits);
+    let host_rules: LimitRules = settings.limits;
+    Ok(cpu_and_memory_options(&effective_limits, host_rules)
         .into_iter()
         .filter_map(|it| adapt_to_parameters(it, parameters))
         .chain(gpus)
@@ -88,7 +89,9 @@ fn gpu_option(
     Ok(None)
 }
 
-/// Adapts an option to the task's parameters that change its meaning; `None` if Docker would refuse both together.
+/// Adapts one formatted option from `cpu_and_memory_options`, such as `--cpu-quota=200000`, to the task's parameters.
+/// Only `--memory-swap` and `--cpu-quota` depend on parameters; any other option is returned unchanged. Returns `None`
+/// to drop an option that Docker would refuse together with a parameter.
 fn adapt_to_parameters(option: String, parameters: &Parameters) -> Option<String> {
     if option.starts_with("--memory-swap=")
         && let Some(memory) = parameters.value("memory")

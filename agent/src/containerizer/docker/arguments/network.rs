@@ -1,4 +1,8 @@
 //! Network, hostname and port options of `docker create`.
+//!
+//! A task *declares* a network in `DockerInfo.network`. Its container *joins* that network, unless the Docker parameter
+//! `net` or `network` names another. The hostname and the port mappings are validated only against the declared
+//! network; the value of the parameter is passed on to Docker as it is.
 
 use anyhow::{Context as _, bail};
 use regency_wire::v1;

@@ -1,4 +1,7 @@
 //! Volume and mount options of `docker create`.
+//!
+//! Named Docker volumes and host paths are passed with `--volume`, for which Docker creates a missing source. Files
+//! and directories that the agent provides, such as the sandbox and persistent volumes, are passed with `--mount`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -24,21 +27,16 @@ pub(super) fn options(
         container,
         VolumeConsumer::for_task(Some(container), settings.is_in_group),
     )?;
-    let mut drivers: BTreeSet<&str> = docker.volume_driver.as_deref().into_iter().collect();
-    for volume in &volumes {
-        if let Source::Docker { driver, .. } = &volume.source {
-            drivers.extend(driver.as_deref());
-        }
-    }
     let named_volume = |name: &str, volume, wire| {
         let checked = settings.policy.check_volume_name(name);
         checked.map(|()| volume_option(name, volume, wire))
     };
     let mut options = Vec::new();
-    let mut nested = Vec::new();
+    // The extra mounts for persistent volumes that lie within one of the task's volumes.
+    let mut nested_mounts = Vec::new();
     // `wire` is the protobuf message from which `volume` was parsed.
     for (volume, wire) in volumes.iter().zip(&container.volumes) {
-        options.push(match (&volume.source, &wire.host_path) {
+        let option = match (&volume.source, &wire.host_path) {
             (Source::Docker { name, .. }, _) => named_volume(name, volume, wire)?,
             // With a volume driver, a relative host path is the name of a volume.
             (Source::OwnSandbox(_), Some(name)) if docker.volume_driver.is_some() => {
@@ -51,16 +49,18 @@ pub(super) fn options(
                 let volume = redirect_into_persistent_volume(volume.clone(), &settings.persistent);
                 // If the whole sandbox is mounted at `/app`, that volume needs its own mount at `/app/data`.
                 let inner_volumes = nested_persistent_volumes(&volume, &settings.persistent);
-                nested.extend(
+                nested_mounts.extend(
                     inner_volumes
                         .iter()
-                        .map(|it| bind_option(it, &settings.sandbox)),
+                        .map(|it| agent_volume_mount(it, &settings.sandbox)),
                 );
-                bind_option(&volume, &settings.sandbox)
+                agent_volume_mount(&volume, &settings.sandbox)
             }
-        });
+        };
+        options.push(option);
     }
-    options.append(&mut nested);
+    options.append(&mut nested_mounts);
+
     let read_only = false;
     options.push(mount_option(
         &settings.sandbox,
@@ -68,7 +68,15 @@ pub(super) fn options(
         read_only,
     ));
     let persistent = settings.persistent.iter();
-    options.extend(persistent.map(|volume| bind_option(volume, &settings.sandbox)));
+    options.extend(persistent.map(|volume| agent_volume_mount(volume, &settings.sandbox)));
+
+    // The container and each of its volumes may name a volume driver, but Docker accepts only one.
+    let mut drivers: BTreeSet<&str> = docker.volume_driver.as_deref().into_iter().collect();
+    for volume in &volumes {
+        if let Source::Docker { driver, .. } = &volume.source {
+            drivers.extend(driver.as_deref());
+        }
+    }
     if drivers.len() > 1 {
         let names = drivers.into_iter().collect::<Vec<_>>().join(", ");
         return Err(anyhow::anyhow!(
@@ -101,7 +109,7 @@ fn volume_option(from: &str, volume: &Volume, wire: &v1::Volume) -> String {
 }
 
 /// The bind mount of a file or directory that the agent created.
-fn bind_option(volume: &Volume, sandbox: &Path) -> String {
+fn agent_volume_mount(volume: &Volume, sandbox: &Path) -> String {
     let from = volume.source.path(sandbox).unwrap_or_default();
     mount_option(&from, &container_path(volume), volume.read_only)
 }
