@@ -73,19 +73,20 @@ pub fn per_fault(faults: &[InjectedFault], history: &History, end_us: u64) -> Ve
     outages.collect()
 }
 
-/// The longest gap without a write that starts between `since` and `until`, cut off at `end`.
+/// The longest gap without a write that starts between `earliest_start` and `latest_start`. Time after `cutoff` does
+/// not count.
 ///
-/// With writes at 10 and 50, `since` 0, `until` 20 and `end` 40, the gaps are 0 to 10 and 10 to 40, so it
-/// is 30.
-fn longest_gap(write_times: &[u64], since: u64, until: u64, end: u64) -> u64 {
-    let first = write_times.partition_point(|at| *at < since);
-    let mut gap_start = since;
+/// With writes at 10 and 50, `earliest_start` 0, `latest_start` 20 and `cutoff` 40, the gaps are 0 to 10 and
+/// 10 to 40, so the result is 30.
+fn longest_gap(write_times: &[u64], earliest_start: u64, latest_start: u64, cutoff: u64) -> u64 {
+    let first = write_times.partition_point(|at| *at < earliest_start);
+    let mut gap_start = earliest_start;
     let mut longest = 0;
-    for gap_end in write_times[first..].iter().copied().chain([end]) {
-        if gap_start > until || gap_start >= end {
+    for gap_end in write_times[first..].iter().copied().chain([cutoff]) {
+        if gap_start > latest_start || gap_start >= cutoff {
             break;
         }
-        longest = longest.max(gap_end.min(end) - gap_start);
+        longest = longest.max(gap_end.min(cutoff) - gap_start);
         gap_start = gap_end;
     }
     longest

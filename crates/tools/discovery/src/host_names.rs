@@ -24,8 +24,9 @@ pub(crate) async fn resolve(state: Arc<State>) {
     let mut next_lookup_at = HashMap::<String, Instant>::new();
     loop {
         let table = state.wait_for_table(|_| true).await;
-        let hosts = Arc::clone(&table.hosts);
-        let mut names = host_names(&table);
+        // The end of the round compares this pointer with the newest one, to detect a change of the hosts.
+        let hosts_at_start = Arc::clone(&table.hosts);
+        let names = host_names(&table);
         drop(table);
 
         // Forget the names that no host has any more, then look up those that are new or due.
@@ -35,12 +36,13 @@ pub(crate) async fn resolve(state: Arc<State>) {
                 by_name.remove(&name);
             });
         }
-        names.retain(|name| {
+        let mut due_names = names;
+        due_names.retain(|name| {
             next_lookup_at
                 .get(name)
                 .is_none_or(|at| *at <= Instant::now())
         });
-        let mut lookups = stream::iter(names)
+        let mut lookups = stream::iter(due_names)
             .map(lookup)
             .buffer_unordered(CONCURRENT_LOOKUPS);
         while let Some((name, result)) = lookups.next().await {
@@ -62,10 +64,11 @@ pub(crate) async fn resolve(state: Arc<State>) {
                 Err(error) => tracing::debug!(?name, %error, "cannot resolve host name"),
             }
         }
-        gauge!(UNRESOLVED_HOSTS)
-            .set((next_lookup_at.len() - state.resolved_hosts.borrow().len()) as f64);
+        // Every name in use has been looked up by now, and so has an entry in `next_lookup_at`.
+        let n_unresolved = next_lookup_at.len() - state.resolved_hosts.borrow().len();
+        gauge!(UNRESOLVED_HOSTS).set(n_unresolved as f64);
 
-        let changed = state.wait_for_table(|table| !Arc::ptr_eq(&table.hosts, &hosts));
+        let changed = state.wait_for_table(|table| !Arc::ptr_eq(&table.hosts, &hosts_at_start));
         // The next round starts when the hosts change, or when failed lookups are due again.
         let _ = timeout(RETRY_INTERVAL, changed).await;
     }

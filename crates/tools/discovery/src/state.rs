@@ -1,4 +1,5 @@
-//! The state that the async tasks of a discovery share.
+//! The state that is shared within the daemon `regency discovery`, which lets clients find and reach the cluster's
+//! tasks.
 //!
 //! A *table* is one immutable version of the list of endpoints that the masters publish. Its *zone* is the view of it
 //! as DNS records.
@@ -19,6 +20,8 @@ use crate::zone::{ResolvedHosts, Zone};
 
 pub(crate) struct State {
     pub(crate) flags: DiscoveryFlags,
+    /// Forwards TCP connections from fixed ports of this machine (*stable ports*) and from virtual addresses (*VIPs*)
+    /// to tasks.
     pub(crate) forwarder: Forwarder,
     /// The addresses of the masters, agents and schedulers that the list gives by host name.
     pub(crate) resolved_hosts: watch::Sender<ResolvedHosts>,
@@ -64,7 +67,8 @@ impl State {
             .expect("the sender is in self, and the condition needs a table")
     }
 
-    /// Makes a table the current one, for names, routes and stable ports.
+    /// Makes `table` the one from which requests are answered, and gives the forwarder its targets if the table has
+    /// changed.
     pub(crate) fn publish(&self, table: Table) {
         // A heartbeat leaves the revision as it is.
         let has_changed = self

@@ -21,7 +21,8 @@ pub struct Config {
     pub agents: u16,
     /// The first of 256 ports; 0 finds free ones.
     pub port_base: u16,
-    /// Whether another cluster is known to offer the usual ports to its tasks.
+    /// Whether another cluster on this machine offers the default port range to its tasks. If so, the agents offer
+    /// ports from this cluster's own 256 instead, so that the tasks of the two clusters do not collide.
     pub has_neighbour: bool,
     /// The resources of each agent, in the syntax of `regency agent --resources`.
     pub agent_resources: String,
@@ -29,11 +30,13 @@ pub struct Config {
     pub tls: bool,
     /// Whether each master serves the ZooKeeper facade.
     pub zk_facade: bool,
-    /// Whether the masters get a machine program that starts agents on this machine.
+    /// Whether the masters can scale agent groups. They then get the program that they call to create and destroy
+    /// machines, in a version that starts agents on this machine.
     pub agent_groups: bool,
     /// Whether the masters get a key for secrets, and with TLS that of the agents' CA. Earlier releases lack these flags.
     pub has_keys: bool,
-    /// Whether to run `regency discovery`, which earlier releases lack. It takes the HTTP ports of masters 9 and 10.
+    /// Whether to run `regency discovery`, which earlier releases lack. It listens on the two ports that a ninth and a
+    /// tenth master would use for HTTP, so a cluster of that size must run without it.
     pub has_discovery: bool,
     /// Format of the members' logs.
     pub log_format: LogFormat,

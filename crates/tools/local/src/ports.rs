@@ -2,6 +2,15 @@
 //!
 //! All ports are in one block, so that one number moves them. They are checked before any process starts, to
 //! report a port in use here and not in five log files.
+//!
+//! | offset in the block | purpose |
+//! |---|---|
+//! | 0 to 9 | HTTP ports of the masters; `regency discovery`, if it runs, uses 8 and 9 |
+//! | 10 to 19 | Raft ports of the masters |
+//! | 20 to 29 | ports at which the masters accept agents; the ZooKeeper facades, if enabled, use 25 to 29 |
+//! | from 30 | HTTP ports of the agents |
+//! | 55 to 254 | ports for tasks, if there are at most 25 agents and they do not offer the default range |
+//! | 255 | held open to keep other local clusters out of the block |
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::{Range, RangeInclusive};
@@ -16,6 +25,7 @@ const DISCOVERY_DNS: u16 = 8;
 const DISCOVERY_HTTP: u16 = 9;
 const MASTER_RAFT: u16 = 10;
 const MASTER_AGENTS: u16 = 20;
+/// The facades take the ports at which masters 6 to 10 would accept agents, so they leave room for only five masters.
 const MASTER_ZK: u16 = 25;
 const AGENT_HTTP: u16 = 30;
 /// The block's last port, held open while the cluster runs: it keeps other clusters that look

@@ -1,5 +1,7 @@
 //! One supervised run of a local cluster, from its start to the verdict.
 //!
+//! A run starts the cluster, supervises it until the time is over or the user interrupts, and then stops it.
+//!
 //! The demo framework launches tasks during the run. At the end it *drains*: it waits for the tasks that are still
 //! open. Then it *settles* its accounts: it compares the status updates with the ledger file that the tasks wrote.
 
@@ -122,7 +124,9 @@ pub async fn run(
     };
 
     let started_at = Instant::now();
-    // The drain is still to come: `Drained` selects the full `DRAIN_LIMIT` for it, and `Interrupted` the short one.
+    // Supervise until the run ends. The first two branches complete only with an error. The others choose the ending
+    // that is planned for the demo framework: `Drained` gives its open tasks the full `DRAIN_LIMIT`, and
+    // `Interrupted` the short limit.
     let supervision = tokio::select! {
         supervision = supervisor.run(options.faults) => supervision.map(|()| RunEnding::Drained),
         result = wait_for_demo_failure(&mut demo) => result.map(|()| RunEnding::Drained),
@@ -134,11 +138,13 @@ pub async fn run(
     supervisor.thaw();
     let seconds = started_at.elapsed().as_secs();
     monitor.state().ending = true;
+    // Errors are held back from here on, until the cluster is stopped. The settlement is `None` if there is no demo
+    // framework, if the supervision has failed, or if a signal cuts the drain short.
     let settlement = match (&supervision, demo) {
-        (Ok(ending), Some(demo)) => {
-            // A second Ctrl-C waits for nothing.
+        (Ok(planned_ending), Some(demo)) => {
+            // A Ctrl-C during the drain ends it immediately.
             tokio::select! {
-                settlement = demo.settle(*ending) => settlement.map(Some),
+                settlement = demo.settle(*planned_ending) => settlement.map(Some),
                 signal = stop_signal() => signal.map(|_| None).map_err(Into::into),
             }
         }
@@ -230,23 +236,27 @@ impl RunningDemo {
     }
 
     /// Stops launches, waits for open tasks, and settles the accounts.
-    async fn settle(self, ending: RunEnding) -> anyhow::Result<accounts::DemoResult> {
-        self.stop.send_replace(Some(match ending {
+    async fn settle(self, planned_ending: RunEnding) -> anyhow::Result<accounts::DemoResult> {
+        self.stop.send_replace(Some(match planned_ending {
             RunEnding::Drained | RunEnding::Late => DRAIN_LIMIT,
             RunEnding::Interrupted => INTERRUPTED_DRAIN_LIMIT,
         }));
         let drain_outcome = self.task.await.context("the demo framework panicked")??;
-        let ending = if ending == RunEnding::Drained {
+        // The ending decides how tasks that are still open are counted. A full drain reports either `Drained`, so
+        // that they are lost, or `Late` if the cluster was too slow to judge them. An interrupted run stays
+        // interrupted, because its tasks had too little time.
+        let actual_ending = if planned_ending == RunEnding::Drained {
             drain_outcome
         } else {
-            ending
+            planned_ending
         };
         let ledger = demo::read_ledger(&self.ledger)?;
-        Ok(demo::lock(&self.accounts).settle(ending, ledger.lines()))
+        Ok(demo::lock(&self.accounts).settle(actual_ending, ledger.lines()))
     }
 }
 
-/// Waits for an early end of the demo framework, which is a failure.
+/// Waits for the demo framework to fail. It never returns `Ok`, because the framework ends normally only after
+/// `RunningDemo::settle` has stopped it.
 async fn wait_for_demo_failure(demo: &mut Option<RunningDemo>) -> anyhow::Result<()> {
     match demo {
         Some(demo) => (&mut demo.task)

@@ -1,7 +1,9 @@
 //! `regency local --json` as a child process, for tests and benchmarks.
 //!
-//! Unlike a [`Cluster`](crate::Cluster) in the caller's process, it is supervised from outside of that process, and by
-//! the release that it runs.
+//! The caller starts and stops only that child. The child, which may be the binary of another release, starts the
+//! masters and agents and restarts them. With a [`Cluster`](crate::Cluster), the caller manages those processes itself.
+//!
+//! The child prints one line of JSON that describes the cluster once it is ready, and then one line for each event.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader};

@@ -18,7 +18,7 @@ use crate::member::{Member, MemberExit, MemberKind};
 use crate::monitor::Monitor;
 use crate::polling::{POLL_INTERVAL, await_leader, poll_statuses, status_timeout};
 
-/// Interval at which masters are polled for the view.
+/// Interval at which `track_leader` polls the statuses of the masters.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 /// Interval of the check for exited processes.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -235,6 +235,8 @@ impl Supervisor {
     ) -> anyhow::Result<()> {
         let frozen = self.frozen_master.is_some();
         let was_majority_lost = self.measure_failover(id, fault_at, term).await?;
+        // If the majority was lost, `measure_failover` has restarted the dead masters. A frozen leader is not dead, so
+        // it has to be thawed in either case.
         if frozen {
             sleep_until(fault_at + RESTART_DELAY).await;
             return match self.thaw() {
@@ -366,7 +368,7 @@ impl Supervisor {
 
     /// Waits until a master has applied all that the leader has applied now. If it exits, it is started again.
     async fn wait_until_caught_up(&mut self, id: u16) -> anyhow::Result<()> {
-        let committed = self.find_leader().await?.applied_index;
+        let applied_by_leader = self.find_leader().await?.applied_index;
         let master = self
             .cluster
             .member_mut(MemberKind::Master, id)
@@ -378,7 +380,7 @@ impl Supervisor {
                 MasterStatus::get(&self.http, &address, status_timeout(started)).await
                 && status.leader.is_some()
                 && matches!(status.role, Role::Follower | Role::Leader)
-                && status.applied_index >= committed
+                && status.applied_index >= applied_by_leader
             {
                 return Ok(());
             }

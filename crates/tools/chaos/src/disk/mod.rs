@@ -18,6 +18,8 @@ use self::fuse::PassThrough;
 
 /// How long an unmount waits for the last user of the disk.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two checks of whether the disk is still in use.
+const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A fault of a disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -193,6 +195,8 @@ impl FaultyDisk {
         match session.umount_and_join() {
             // The kernel sometimes returns this to the server of an unmounted file system.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {
+                // A FUSE mount whose server has ended cannot be read, so a successful read shows that the mount is
+                // gone.
                 std::fs::read_dir(&self.mount_point).context("still mounted")?;
                 Ok(())
             }
@@ -209,7 +213,7 @@ impl FaultyDisk {
         while umount2(&self.mount_point, MntFlags::MNT_EXPIRE) == Err(nix::Error::EBUSY)
             && Instant::now() < deadline
         {
-            std::thread::sleep(BUSY_TIMEOUT / 500);
+            std::thread::sleep(BUSY_POLL_INTERVAL);
         }
     }
 }

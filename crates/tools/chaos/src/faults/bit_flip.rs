@@ -94,7 +94,8 @@ impl<D: Driver> FaultInjector<'_, D> {
             }
             sleep(super::POLL_INTERVAL).await;
         }
-        // No digest could be compared in time.
+        // No digest could be compared in time. Either the victim follows the leader with a state that could not be
+        // verified (`Unseen`), or it has neither caught up nor exited (`Silent`).
         Ok(if is_following {
             CorruptionReaction::Unseen
         } else {
@@ -162,7 +163,10 @@ fn flip_bit(dir: &Path, random_bits: u64) -> anyhow::Result<String> {
         .iter()
         .rposition(|byte| *byte != 0)
         .map_or(1, |last| last + 1);
-    let bit = random_bits / files.len() as u64 % (n_used as u64 * 8);
+    // The remainder of this division has chosen the file, and the quotient chooses the bit.
+    let remaining_randomness = random_bits / files.len() as u64;
+    let n_used_bits = n_used as u64 * 8;
+    let bit = remaining_randomness % n_used_bits;
     let offset = usize::try_from(bit / 8)?;
     bytes[offset] ^= 1 << (bit % 8);
     std::fs::write(path, &bytes).with_context(|| format!("cannot write {}", path.display()))?;

@@ -19,7 +19,8 @@ const HALTS_WITHIN: Duration = Duration::from_secs(1);
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
 impl<D: Driver> FaultInjector<'_, D> {
-    /// Injects a fault into the disk of a master.
+    /// Injects a fault into the disk of a master for `duration`. The nemesis of `step` must be `DiskStall`, which hits
+    /// the leader, or `DiskFull` or `DiskError`, which hit a random master.
     pub(super) async fn inject_disk_fault(
         &mut self,
         step: &Step,
@@ -87,6 +88,9 @@ impl<D: Driver> FaultInjector<'_, D> {
                 let what = format!("{victim} continued after disk errors with {digests}");
                 self.record.add_finding(what);
             }
+            // The master has not exited, so it needs no restart. Either its state equals that of the others
+            // (`Repaired`), or could not be compared (`Unseen`), or it did not follow a leader in time (`Silent`). The
+            // caller only notes these reactions in the evidence of the fault.
             CorruptionReaction::Repaired
             | CorruptionReaction::Unseen
             | CorruptionReaction::Silent => {}

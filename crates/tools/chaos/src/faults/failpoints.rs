@@ -1,4 +1,7 @@
 //! The `die-before-*` faults: a failpoint kills the leader after a commit, before it sends the resulting message.
+//!
+//! The injector *arms* a failpoint by writing its name to the master's failpoint file. When the master reaches that
+//! point in its code, it removes the file and dies. So a missing file shows that the point was reached.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -15,11 +18,11 @@ use crate::scenario::Nemesis;
 const REACHED_WITHIN: Duration = Duration::from_secs(15);
 
 impl<D: Driver> FaultInjector<'_, D> {
-    /// Triggers a failpoint of the leader, waits until it has died there, and restarts it.
+    /// Arms a failpoint of the leader, waits until the leader has died there, and restarts it after `downtime`.
     pub(super) async fn die_before_send(
         &mut self,
         nemesis: Nemesis,
-        duration: Duration,
+        downtime: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let point = nemesis.failpoint().context("no failpoint")?;
         let Some(status) = self.wait_for_leader().await else {
@@ -39,11 +42,10 @@ impl<D: Driver> FaultInjector<'_, D> {
                 "{victim} did not reach failpoint '{point}'"
             )));
         }
-        // The master removes the file right before it dies.
         let is_gone = self.wait_for_state(victim, ProcessState::Gone).await?;
         // Its exit is expected, and no crash.
         self.take_expected_exit(victim)?;
-        sleep(duration).await;
+        sleep(downtime).await;
         self.start_and_wait(victim).await?;
         let effect = FaultEffect {
             targets: vec![victim.to_string()],

@@ -13,10 +13,14 @@ use crate::links::LinkRule;
 use crate::scenario::Nemesis;
 use crate::schedule::Step;
 
-/// Bound of the random part of a delay, which is added to 10 ms.
-const DELAY_MAX_MS: u64 = 200;
-/// Interval between connection resets.
-const RESET_EVERY: Duration = Duration::from_millis(150);
+/// The shortest delay of messages.
+const DELAY_MIN_MS: u64 = 10;
+/// The bound of the random time that is added to the shortest delay.
+const DELAY_SPREAD_MS: u64 = 200;
+/// The time for which the proxies reset every connection, in each burst of resets.
+const RESET_BURST: Duration = Duration::from_millis(50);
+/// The pause between two bursts of resets, in which the masters can connect again.
+const RESET_PAUSE: Duration = Duration::from_millis(150);
 
 /// A rule, and the directions to which it applies.
 struct LinkFault {
@@ -59,9 +63,9 @@ impl<D: Driver> FaultInjector<'_, D> {
             let until = Instant::now() + duration;
             while Instant::now() < until {
                 links.set_rules(directions.iter().map(|pair| (*pair, rule)));
-                sleep(RESET_EVERY / 3).await;
+                sleep(RESET_BURST).await;
                 links.set_rules([]);
-                sleep(RESET_EVERY).await;
+                sleep(RESET_PAUSE).await;
             }
         } else {
             links.set_rules(directions.iter().map(|pair| (*pair, rule)));
@@ -69,6 +73,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             links.set_rules([]);
         }
         let after = links.counters.values();
+        // The growth of each counter during the fault: bytes lost and delayed, and connections reset and blocked.
         let [lost, delayed, resets, blocked] =
             std::array::from_fn(|i| after[i].saturating_sub(before[i]));
         let had_effect = match rule {
@@ -140,7 +145,7 @@ fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> Link
             }
         }
         Nemesis::Delay => {
-            let delay = Duration::from_millis(10 + step.random_bits % DELAY_MAX_MS);
+            let delay = Duration::from_millis(DELAY_MIN_MS + step.random_bits % DELAY_SPREAD_MS);
             LinkFault {
                 directions: all_directions().collect(),
                 rule: LinkRule::Delay(delay),
@@ -162,7 +167,7 @@ fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> Link
         _ => LinkFault {
             directions: all_directions().collect(),
             rule: LinkRule::Reset,
-            description: format!("connections break every {} ms", RESET_EVERY.as_millis()),
+            description: format!("connections break every {} ms", RESET_PAUSE.as_millis()),
         },
     }
 }

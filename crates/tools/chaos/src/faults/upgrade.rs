@@ -7,6 +7,8 @@ use crate::finding::ensure_or_finding;
 /// Once all masters run the new program, the feature level rises and none can go back. To keep the versions mixed for
 /// longer, the last old master is upgraded only once in this many tries; otherwise a new master is downgraded.
 const LAST_UPGRADE_ONE_OF: u64 = 12;
+/// An agent is preferred to a master once in this many tries.
+const AGENT_UPGRADE_ONE_OF: u64 = 3;
 
 /// The members that run the old program, and those that run the new one.
 type OldAndNew = (Vec<Member>, Vec<Member>);
@@ -43,15 +45,19 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 }
 
-/// Chooses the member to restart, and whether it gets the old program. Each decision uses a remainder of
-/// `random_bits`, and leaves the quotient to the next.
+/// Returns the member to restart, with `true` if it is to get the old program. Returns `None` once all members run the
+/// new program.
+///
+/// Three random decisions are drawn from the one number `random_bits`: agent or master, upgrade or downgrade, and which
+/// member. The number is divided after each decision, because otherwise the next decision would depend on the same
+/// remainder.
 fn choose_restart(
     (old_masters, new_masters): &OldAndNew,
     (old_agents, _): &OldAndNew,
     random_bits: u64,
 ) -> Option<(Member, bool)> {
-    let prefers_agent = random_bits.is_multiple_of(3);
-    let random_bits = random_bits / 3;
+    let prefers_agent = random_bits.is_multiple_of(AGENT_UPGRADE_ONE_OF);
+    let random_bits = random_bits / AGENT_UPGRADE_ONE_OF;
     if prefers_agent && !old_agents.is_empty() {
         // Agents never go back: an older one cannot read newer checkpoints.
         let to_old = false;

@@ -1,7 +1,8 @@
 //! The report of a run as a self-contained HTML page, without scripts, fonts or other external resources.
 //!
-//! A *nemesis* is a kind of fault, and a *strike* is one injection of it. A *bucket* counts the requests of one slice
-//! of time. The *old* program is the earlier release in a run that mixes two.
+//! A *nemesis* is a kind of fault. The report's `strikes` list every injection of a fault. For each nemesis, its
+//! `coverage` counts the injections (`tried`) and those that took effect (`struck`). A *bucket* counts the requests of
+//! one slice of time. The *old* program is the earlier release in a run that mixes two.
 
 mod plots;
 
@@ -87,7 +88,7 @@ fn summary_table(report: &Report) -> Markup {
     let written: u64 = report.buckets.iter().map(|bucket| bucket.written).sum();
     let read: u64 = report.buckets.iter().map(|bucket| bucket.read).sum();
     let not_written: u64 = report.buckets.iter().map(|bucket| bucket.not_written).sum();
-    let struck: u64 = report.coverage.values().map(|counts| counts.struck).sum();
+    let n_with_effect: u64 = report.coverage.values().map(|counts| counts.struck).sum();
     let rows = [
         ("Seed", report.seed.to_string()),
         (
@@ -95,7 +96,7 @@ fn summary_table(report: &Report) -> Markup {
             format!("{}, {} masters", report.driver, report.masters),
         ),
         ("Fault duration", seconds(report.run_for_ms * 1000)),
-        ("Faults with effect", struck.to_string()),
+        ("Faults with effect", n_with_effect.to_string()),
         ("Masters killed with kill -9", report.kills.to_string()),
         (
             "Highest term",
@@ -178,8 +179,15 @@ fn invariants_table(report: &Report) -> Markup {
 fn coverage_table(report: &Report) -> Markup {
     html! {
         table {
-            thead { tr { th { "Fault" } th { "Required" } th class="n" { "Injected" } th class="n" { "With effect" } th { "Write \
-                                                                                                                   outage" } } }
+            thead {
+                tr {
+                    th { "Fault" }
+                    th { "Required" }
+                    th class="n" { "Injected" }
+                    th class="n" { "With effect" }
+                    th { "Write outage" }
+                }
+            }
             tbody {
                 @for (nemesis, counts) in &report.coverage {
                     tr {

@@ -14,6 +14,11 @@ use crate::report::{BUCKET_MS, Report, TimeBucket};
 const WIDTH: f64 = 1000.0;
 const LANE_HEIGHT: f64 = 18.0;
 const PLOT_HEIGHT: f64 = 120.0;
+/// The vertical space below each of the two plots of writes.
+const PLOT_GAP: f64 = 20.0;
+/// The y coordinates of the edges of the latency plot, which is below the plot of the number of writes.
+const LATENCY_TOP: f64 = PLOT_HEIGHT + PLOT_GAP;
+const LATENCY_BOTTOM: f64 = LATENCY_TOP + PLOT_HEIGHT;
 /// Maximum number of bars in a plot.
 const BARS_MAX: usize = 2_000;
 /// Maximum number of masters with their own lane in the timeline.
@@ -201,35 +206,36 @@ pub(super) fn write_plots(report: &Report) -> Markup {
     let latency_height = |us: u64| {
         PLOT_HEIGHT * ((us.max(100) as f64 / 100.0).ln() / (slowest.max(1000) as f64 / 100.0).ln())
     };
-    let mut line = String::new();
+    let mut latency_path = String::new();
     for (n, bucket) in buckets.iter().enumerate() {
         if bucket.slowest_us > 0 {
-            let path_command = if line.is_empty() { 'M' } else { 'L' };
-            line.push_str(&format!(
+            let path_command = if latency_path.is_empty() { 'M' } else { 'L' };
+            latency_path.push_str(&format!(
                 "{path_command}{:.1} {:.1}",
                 bucket_x(n),
-                2.0 * PLOT_HEIGHT + 20.0 - latency_height(bucket.slowest_us)
+                LATENCY_BOTTOM - latency_height(bucket.slowest_us)
             ));
         }
     }
-    let height = 2.0 * PLOT_HEIGHT + 40.0;
+    let height = LATENCY_BOTTOM + PLOT_GAP;
     html! {
         svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label="writes over time" {
             text x="0" y="14" { "writes per " (bucket_ms) " ms" }
             text x="0" y="28" { "max. " (writes_max) }
-            text x="0" y=(PLOT_HEIGHT + 34.0) { "slowest write" }
-            text x="0" y=(PLOT_HEIGHT + 48.0) { "max. " (slowest / 1000) " ms, log" }
+            text x="0" y=(LATENCY_TOP + 14.0) { "slowest write" }
+            text x="0" y=(LATENCY_TOP + 28.0) { "max. " (slowest / 1000) " ms, log" }
             @for (n, bucket) in buckets.iter().enumerate() {
-                @let (good, bad) = (PLOT_HEIGHT * bucket.written as f64 / writes_max, PLOT_HEIGHT * bucket.not_written as f64 / writes_max);
-                @if good > 0.0 {
-                    rect class="written" x=(px(bucket_x(n))) width=(px(width)) y=(px(PLOT_HEIGHT - good)) height=(px(good)) {}
+                @let written_height = PLOT_HEIGHT * bucket.written as f64 / writes_max;
+                @let failed_height = PLOT_HEIGHT * bucket.not_written as f64 / writes_max;
+                @if written_height > 0.0 {
+                    rect class="written" x=(px(bucket_x(n))) width=(px(width)) y=(px(PLOT_HEIGHT - written_height)) height=(px(written_height)) {}
                 }
-                @if bad > 0.0 {
-                    rect class="lost" x=(px(bucket_x(n))) width=(px(width)) y=(px(PLOT_HEIGHT - good - bad)) height=(px(bad)) {}
+                @if failed_height > 0.0 {
+                    rect class="lost" x=(px(bucket_x(n))) width=(px(width)) y=(px(PLOT_HEIGHT - written_height - failed_height)) height=(px(failed_height)) {}
                 }
             }
             line class="grid" x1=(LABEL_WIDTH) x2=(WIDTH) y1=(PLOT_HEIGHT) y2=(PLOT_HEIGHT) {}
-            path class="latency" d=(line) {}
+            path class="latency" d=(latency_path) {}
             (axis(report, height))
         }
         p class="dim" { "Green: acknowledged. Red: failed or unknown." }

@@ -1,4 +1,6 @@
-//! Invariants W1 to W3 and `holds`, checked on what processes and volumes did, not on what the masters report.
+//! The invariants of apps with state: no data is lost (W1), enough instances keep serving (W2), a single-instance app
+//! never runs twice (W3), and a restore from a backup starts and stops nothing (`holds`). They are checked on what
+//! processes and volumes did, not on what the masters report.
 //!
 //! The checks replay the *ledger*, a file with the definitions that the operator applied
 //! and the *notes* of processes that start, serve or stop. Each task of a database writes its id to
@@ -105,6 +107,7 @@ fn check_availability(history: &StatefulHistory) -> Verdict {
                 note.task
             )
         });
+        // Web apps have a `minimumHealthCapacity` of 1, so the full number of instances must keep serving.
         if app.desired.kind == AppKind::Web && app.serving.contains(&note.task) {
             let others = app.serving.len() - 1;
             verdict.require(others >= instances, || {

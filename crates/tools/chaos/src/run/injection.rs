@@ -43,13 +43,14 @@ pub(super) async fn inject_faults<D: Driver>(
         }
         let at = begin + Duration::from_millis(step.at_ms);
         if at.max(Instant::now()) >= end {
-            // Earlier faults took longer than they should.
+            // No time is left for this fault, as earlier ones may have overrun. The phase still lasts until `end`.
             break;
         }
         let has_enough_kills = plan
             .kills
             .is_some_and(|kills| count_master_kills(injected) >= kills);
         if has_enough_kills {
+            // The requested number of kills is reached, so the phase ends without waiting for `end`.
             return Ok(());
         }
         show_progress_during(sleep_until(at), progress, &mut tick).await;
@@ -77,6 +78,7 @@ pub(super) fn count_master_kills(injected: &[InjectedFault]) -> u64 {
     let kills = injected
         .iter()
         .filter(|fault| fault.nemesis.kills_masters());
+    // `confirmed` counts the observed effects of a fault, which here are the killed processes.
     kills.map(|fault| fault.confirmed).sum()
 }
 
@@ -114,6 +116,7 @@ async fn wait_for_first_write(record: &Recorder) -> anyhow::Result<()> {
 /// that. A timeout is no error here: an app that does not get that far fails the recovery.
 async fn wait_for_first_upgrades(record: &Recorder, limit: Duration) {
     let deadline = Instant::now() + limit;
+    // The first deployment of an app creates it, so the second one is its first upgrade.
     let have_begun = || {
         record
             .history()
@@ -150,6 +153,7 @@ pub(super) fn empty_coverage<D: Driver>(
         coverage.insert(
             fault.kind,
             FaultCoverage {
+                // A demanded fault must take effect at least once; otherwise the run is inconclusive.
                 demanded: plan.scenario.demanded().contains(&fault.kind),
                 unavailable: driver.unavailable(fault.kind),
                 ..FaultCoverage::default()

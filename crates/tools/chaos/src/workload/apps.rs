@@ -24,8 +24,15 @@ struct AppProfile {
     instances: usize,
     healthy_min: usize,
     instances_max: usize,
-    /// It has no health check, and every second revision fails.
+    /// Whether every second revision has a command that fails immediately.
     has_broken_revisions: bool,
+}
+
+impl AppProfile {
+    /// The app with broken revisions is also the one that covers deployments without a health check.
+    fn has_health_check(self) -> bool {
+        !self.has_broken_revisions
+    }
 }
 
 /// Assigned to apps round-robin.
@@ -69,7 +76,7 @@ sign start; sleep 0.5; sign healthy; : > "$MESOS_SANDBOX/healthy"
 sleep 86400 & wait; sign stop"#;
 
 pub(super) struct Deployer {
-    record: Arc<Recorder>,
+    recorder: Arc<Recorder>,
     client: RetryingClient,
     /// Index of its app in the history.
     app_index: usize,
@@ -79,8 +86,8 @@ pub(super) struct Deployer {
 }
 
 impl Deployer {
-    pub(super) fn new(record: &Arc<Recorder>, run: &str, ledger_dir: Option<&PathBuf>) -> Self {
-        let mut history = record.history();
+    pub(super) fn new(recorder: &Arc<Recorder>, run: &str, ledger_dir: Option<&PathBuf>) -> Self {
+        let mut history = recorder.history();
         let app_index = history.apps.len();
         let id = format!("{run}-app-{app_index}");
         let profile = PROFILES[app_index % PROFILES.len()];
@@ -92,8 +99,8 @@ impl Deployer {
             ..App::default()
         });
         Self {
-            record: Arc::clone(record),
-            client: RetryingClient::new(record, &id, app_index),
+            recorder: Arc::clone(recorder),
+            client: RetryingClient::new(recorder, &id, app_index),
             app_index,
             ledger: ledger_dir.map(|dir| dir.join(format!("{id}.ledger"))),
             id,
@@ -107,16 +114,16 @@ impl Deployer {
         while *phase.borrow() == Phase::Running {
             self.change(Method::PUT, self.definition(revision)).await?;
             let deployment = Deployment {
-                from_us: self.record.now_us(),
+                from_us: self.recorder.now_us(),
                 is_broken: self.is_broken(revision),
                 ..Deployment::default()
             };
-            self.record.history().apps[self.app_index]
+            self.recorder.history().apps[self.app_index]
                 .deployments
                 .push(deployment);
             loop {
-                let has_expected_outcome = self.poll_deployment(revision).await?;
-                if has_expected_outcome {
+                let is_wait_over = self.poll_deployment(revision).await?;
+                if is_wait_over {
                     break;
                 }
                 sleep(PAUSE).await;
@@ -136,7 +143,7 @@ impl Deployer {
             instances,
             healthy_min,
             instances_max,
-            has_broken_revisions,
+            ..
         } = self.profile;
         let share = |n: usize| n as f64 / instances as f64;
         let ledger = self
@@ -147,10 +154,10 @@ impl Deployer {
             "protocol": "COMMAND", "command": {"value": r#"test -e "$MESOS_SANDBOX/healthy""#},
             "delaySeconds": 0, "intervalSeconds": 1,
         });
-        let health_checks = if has_broken_revisions {
-            json!([])
-        } else {
+        let health_checks = if self.profile.has_health_check() {
             json!([check])
+        } else {
+            json!([])
         };
         let definition = json!({
             "cmd": if self.is_broken(revision) { "exit 1" } else { COMMAND },
@@ -187,15 +194,15 @@ impl Deployer {
         })
     }
 
-    /// Reads the app, records the result, and returns whether the deployment has reached its expected end.
+    /// Reads the app, records the result, and returns whether the client can stop waiting for this deployment.
     async fn poll_deployment(&mut self, revision: usize) -> anyhow::Result<bool> {
-        let begun_us = self.record.now_us();
+        let begun_us = self.recorder.now_us();
         let answer = self.request(Method::GET, String::new()).await;
         let app = serde_json::from_slice::<Value>(&answer.body)?["app"].take();
         let tasks = app["tasks"].as_array().map_or(&[][..], Vec::as_slice);
         let is_broken = self.is_broken(revision);
         let is_of_this_revision = |task: &Value| task["version"] == app["version"];
-        let has_health_check = !self.profile.has_broken_revisions;
+        let has_health_check = self.profile.has_health_check();
         let is_healthy = |task: &&Value| {
             let passes = if has_health_check {
                 task["healthCheckResults"][0]["alive"] == true
@@ -213,7 +220,7 @@ impl Deployer {
             healthy: tasks.iter().filter(is_healthy).count(),
         };
         let is_deploying = app["deployments"][0].is_object();
-        let mut history = self.record.history();
+        let mut history = self.recorder.history();
         let deployment = &mut history.apps[self.app_index].deployments[revision];
         if deployment.reads.last() != Some(&read) {
             deployment.reads.push(read);
@@ -228,7 +235,9 @@ impl Deployer {
         };
         deployment.has_ended = !is_deploying;
         deployment.has_expected_outcome = if is_broken {
-            // A broken deployment should not end. If it does, polling stops too, and `has_ended` records it.
+            // A broken deployment is expected to stay in progress and be reported as failing. If it ends instead, this
+            // flag is set as well, because the client would otherwise poll forever. A separate invariant reports that
+            // violation, based on `has_ended`.
             !is_deploying || app["condition"]["status"] == "failing"
         } else {
             !is_deploying && read == fully_deployed && tasks.iter().all(is_of_this_revision)
@@ -243,7 +252,7 @@ impl Deployer {
             let lines = lines
                 .map(|(what, task)| (what.to_owned(), task.to_owned()))
                 .collect();
-            self.record.history().apps[self.app_index].ledger = lines;
+            self.recorder.history().apps[self.app_index].ledger = lines;
         }
         Ok(())
     }

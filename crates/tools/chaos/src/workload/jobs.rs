@@ -2,7 +2,9 @@
 //!
 //! The jobs outlive the client, so that a backup is made, and restored, while they run.
 //!
-//! A *trigger* is a due time or a submission. Tasks append their starts and ends to a file, the *ledger*.
+//! A *trigger* is an event that starts the workflow: a due time of its schedule, or a submission. Tasks append their
+//! starts and ends to a file, the *ledger*. The client records both the triggers and the ledger in the `jobs` part of
+//! the history of the chaos test, so that they can be compared afterwards.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,12 +27,14 @@ use crate::stateful_ledger::complete_lines;
 
 /// The interval between two due times; a divisor of 60.
 const PERIOD_SECS: u64 = 3;
-/// A shell function that appends a line to the ledger.
+/// Defines the shell function `sign`, with which a task appends a line to the ledger. Its argument is the event:
+/// `start` or `end`.
 const LEDGER_FUNCTION: &str = r#"sign() {
     echo "$1 ${SUBMISSION:-$REGENCY_DUE} $REGENCY_JOB $REGENCY_INDEX $REGENCY_ATTEMPT $(date +%s)" >> "$LEDGER"
 }
 "#;
-/// The root job takes a while, so that a child that does not wait is noticed. Attempt 1 of index 1 fails.
+/// The root job takes a while, so that a child that does not wait for it is noticed. To cause a retry, the task with
+/// index 1 fails in attempt 1: the command joins these two numbers and compares them with `11`.
 const ROOT_COMMAND: &str =
     r#"sign start; sleep 0.3; [ "$REGENCY_INDEX$REGENCY_ATTEMPT" != 11 ] && sign end"#;
 /// The slow job outlasts its timeout, and exits with 0 whether it is killed or not. It must never count as succeeded.
@@ -45,8 +49,8 @@ pub(super) struct JobClient {
 }
 
 impl JobClient {
-    pub(super) fn new(record: &Arc<Recorder>, run: &str, pool: Option<&'static str>) -> Self {
-        let name = format!("{run}-jobs");
+    pub(super) fn new(record: &Arc<Recorder>, test_run: &str, pool: Option<&'static str>) -> Self {
+        let name = format!("{test_run}-jobs");
         let first_attempt = 0;
         Self {
             record: Arc::clone(record),
@@ -56,7 +60,7 @@ impl JobClient {
         }
     }
 
-    /// Submits until the run winds down, and then waits until all tasks of its triggers have started.
+    /// Submits until the chaos test winds down, and then waits until all tasks of its triggers have started.
     pub(super) async fn run(
         mut self,
         ledger_dir: Option<PathBuf>,
@@ -102,14 +106,14 @@ impl JobClient {
 
     /// Submits the workflow, and waits for its end or that of the phase.
     async fn submit(&mut self, phase: &watch::Receiver<Phase>) -> anyhow::Result<()> {
-        let number = self
+        let n_earlier_triggers = self
             .record
             .history()
             .jobs
             .get_or_insert_default()
             .triggers
             .len();
-        let trigger = format!("{}-{number}", self.name);
+        let trigger = format!("{}-{n_earlier_triggers}", self.name);
         let body = json!({"env": {"SUBMISSION": trigger}}).to_string();
         let answer = self
             .request(Method::POST, &format!("/{ROOT}/runs"), body)

@@ -52,8 +52,10 @@ pub struct Clients {
     endless_clients: Vec<JoinHandle<()>>,
     /// Frameworks that subscribe and disconnect again.
     visitors: Vec<JoinHandle<anyhow::Result<()>>>,
+    /// The clients that deploy and delete apps.
     deployers: Vec<JoinHandle<anyhow::Result<()>>>,
     jobs: Option<JoinHandle<anyhow::Result<()>>>,
+    /// The Mesos framework that launches the tasks of the workload.
     framework: Option<JoinHandle<anyhow::Result<()>>>,
     /// Tasks without a terminal state.
     pub unfinished_tasks: watch::Receiver<Vec<String>>,
@@ -65,7 +67,7 @@ impl Clients {
     /// Starts the clients that `workload` defines. `addresses` are those of the masters.
     #[must_use]
     pub fn start(
-        record: &Arc<Recorder>,
+        recorder: &Arc<Recorder>,
         workload: &Workload,
         seed: u64,
         addresses: Vec<String>,
@@ -73,36 +75,39 @@ impl Clients {
     ) -> Self {
         let (phase, phase_receiver) = watch::channel(Phase::Running);
         let mut rng = StdRng::seed_from_u64(seed);
-        let run = format!("chaos-{:08x}", rng.random::<u32>());
+        let run_name = format!("chaos-{:08x}", rng.random::<u32>());
         let mut endless_clients = vec![
-            tokio::spawn(observer::observe(Arc::clone(record))),
-            tokio::spawn(sampler::sample_masters(Arc::clone(record), run.clone())),
+            tokio::spawn(observer::observe(Arc::clone(recorder))),
+            tokio::spawn(sampler::sample_masters(
+                Arc::clone(recorder),
+                run_name.clone(),
+            )),
         ];
         if workload.settings {
             let rng = StdRng::seed_from_u64(rng.random());
             endless_clients.push(tokio::spawn(settings::change_settings(
-                Arc::clone(record),
-                run.clone(),
+                Arc::clone(recorder),
+                run_name.clone(),
                 rng,
             )));
         }
         let visitors = (0..workload.visitors)
             .map(|visitor| {
                 let rng = StdRng::seed_from_u64(rng.random());
-                let run = format!("{run}-{visitor}");
-                let record = Arc::clone(record);
+                let visitor_name = format!("{run_name}-{visitor}");
+                let recorder = Arc::clone(recorder);
                 let addresses = addresses.clone();
-                tokio::spawn(visitors::visit(record, run, addresses, rng))
+                tokio::spawn(visitors::visit(recorder, visitor_name, addresses, rng))
             })
             .collect();
         for client in 0..workload.writers + workload.readers {
             let client = registers::RegisterClient {
                 id: client,
                 is_writer: client < workload.writers,
-                record: Arc::clone(record),
+                record: Arc::clone(recorder),
                 n_registers: workload.keys,
                 pause: workload.pause,
-                run: run.clone(),
+                run: run_name.clone(),
                 rng: StdRng::seed_from_u64(rng.random()),
                 highest_index_read: 0,
             };
@@ -111,46 +116,47 @@ impl Clients {
         let event_watchers = (0..workload.watchers)
             .map(|reader| {
                 let rng = StdRng::seed_from_u64(rng.random());
-                tokio::spawn(watchers::watch(Arc::clone(record), reader, rng))
+                tokio::spawn(watchers::watch(Arc::clone(recorder), reader, rng))
             })
             .collect();
         let mut deployers: Vec<_> = (0..workload.apps)
             .map(|_| {
                 tokio::spawn(
-                    apps::Deployer::new(record, &run, ledger_dir.as_ref())
+                    apps::Deployer::new(recorder, &run_name, ledger_dir.as_ref())
                         .run(phase_receiver.clone()),
                 )
             })
             .collect();
         if workload.stateful {
             let client = stateful::run(
-                Arc::clone(record),
-                run.clone(),
+                Arc::clone(recorder),
+                run_name.clone(),
                 ledger_dir.clone(),
                 phase_receiver.clone(),
             );
             deployers.push(tokio::spawn(client));
         }
         let jobs = workload.jobs.then(|| {
-            record.history().jobs.get_or_insert_default();
+            // The invariants of jobs are checked only if the history has a section for jobs, so it is created now.
+            recorder.history().jobs.get_or_insert_default();
             let pool = workload.stateful.then_some(stateful::JOB_POOL);
             tokio::spawn(
-                jobs::JobClient::new(record, &run, pool)
+                jobs::JobClient::new(recorder, &run_name, pool)
                     .run(ledger_dir.clone(), phase_receiver.clone()),
             )
         });
         let (unfinished_tasks_tx, unfinished_tasks) = watch::channel(Vec::new());
         let framework = workload.tasks.then(|| {
             let rng = StdRng::seed_from_u64(rng.random());
-            let record = Arc::clone(record);
+            let recorder = Arc::clone(recorder);
             let options = tasks::TaskOptions {
                 addresses,
                 ledger_dir,
                 kills: workload.kills,
             };
             tokio::spawn(tasks::run(
-                record,
-                run,
+                recorder,
+                run_name,
                 options,
                 rng,
                 phase_receiver,

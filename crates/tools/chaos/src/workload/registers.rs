@@ -1,5 +1,8 @@
-//! Workload clients that write and read registers for the consistency checks. A register is the weight of an otherwise
-//! unused role.
+//! Workload clients that write and read registers during a chaos test, and record each operation for the consistency
+//! checks. A *register* is the weight of an otherwise unused role.
+//!
+//! A *consistent* read must return the newest value. A *stale* read returns whatever its master has applied, and may
+//! require a minimum log index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,6 +86,7 @@ impl RegisterClient {
             let from_us = self.record.now_us();
             let key = self.choose_register(from_us);
             let call = self.choose_call();
+            // `read` compares this with the count after the response, to detect a restart during the request.
             let restarts_before = self.restart_count(master);
             let pending = PendingOperation::new(
                 Operation {
@@ -178,9 +182,15 @@ impl RegisterClient {
         operator::write(http, &self.record, first, &body).await
     }
 
-    /// Reads a register from `/weights`: consistently without `min_index`, otherwise possibly stale. A master may
-    /// return older data after a restart, so the outcome has its number of restarts (`start`), unless that changed
-    /// during the read.
+    /// Reads a register from `/weights`. `min_index` selects the kind of read:
+    ///
+    /// - `None`: a consistent read;
+    /// - `Some(0)`: a stale read of any state;
+    /// - any other index: a stale read of a state that includes this log index.
+    ///
+    /// A master may return older data after a restart, so reads are checked for their order only within one process.
+    /// The field `start` of the outcome identifies that process by the master's number of restarts. It is `None` if
+    /// that number no longer equals `restarts_before`, because either process may then have responded.
     async fn read(
         &self,
         http: &Http,
@@ -192,11 +202,14 @@ impl RegisterClient {
         let Some(address) = self.address(master) else {
             return OperationOutcome::Failed;
         };
-        let text = min_index.unwrap_or_default().to_string();
+        let min_index_text = min_index.unwrap_or_default().to_string();
         let (path, headers) = match min_index {
             None => ("/weights?consistent=true", Vec::new()),
             Some(0) => ("/weights", Vec::new()),
-            Some(_) => ("/weights", vec![("x-regency-min-index", text.as_str())]),
+            Some(_) => (
+                "/weights",
+                vec![("x-regency-min-index", min_index_text.as_str())],
+            ),
         };
         let answer = http.get_with(&address, path, &headers, TIMEOUT).await;
         let Ok(answer) = answer else {

@@ -30,26 +30,27 @@ const REST: Duration = Duration::from_secs(2);
 const APPS_MAX: usize = 12;
 
 pub(crate) struct StatefulClient {
-    client: RetryingClient,
+    api: RetryingClient,
     ledger: StatefulLedger,
 }
 
 /// Creates the apps unless the ledger has them, and changes them until the run winds down.
 pub(super) async fn run(
     record: Arc<Recorder>,
-    run: String,
+    run_name: String,
     ledger_dir: Option<PathBuf>,
     phase: watch::Receiver<Phase>,
 ) -> anyhow::Result<()> {
     let dir = ledger_dir.context("'workload.stateful' needs a local cluster; remove --cluster")?;
-    let mut client = StatefulClient::new(&record, &run, StatefulLedger::in_dir(&dir));
+    let mut client = StatefulClient::new(&record, &run_name, StatefulLedger::in_dir(&dir));
     let pool = json!({"guarantee": {"cpus": 1}, "lend": true});
-    client.client.set_pool(APP_POOL, &pool).await?;
+    client.api.set_pool(APP_POOL, &pool).await?;
     let mut desired_apps = Vec::new();
     if client.apps()?.is_empty() {
         desired_apps.extend(AppKind::ALL.map(|kind| first_desired_app(kind, 0)));
     }
     loop {
+        // If an earlier client created the apps, the first round applies nothing and only waits until they are at rest.
         client.deploy(&desired_apps).await?;
         if *phase.borrow() == Phase::Running {
             sleep(REST).await;
@@ -57,6 +58,7 @@ pub(super) async fn run(
             // judged by the definition under which it was decided.
             client.wait_for_rest().await?;
         }
+        // The phase is read again, because the run may have begun to wind down during the pause.
         if *phase.borrow() != Phase::Running {
             return Ok(());
         }
@@ -69,7 +71,7 @@ impl StatefulClient {
     pub(crate) fn new(record: &Arc<Recorder>, name: &str, ledger: StatefulLedger) -> Self {
         let first_attempt = 0;
         Self {
-            client: RetryingClient::new(record, &format!("{name}-stateful"), first_attempt),
+            api: RetryingClient::new(record, &format!("{name}-stateful"), first_attempt),
             ledger,
         }
     }
@@ -96,6 +98,7 @@ impl StatefulClient {
                 }
             }
             if desired_apps.is_empty() {
+                // All chosen apps are upgraded. Record in the ledger that the caller restores the backup next.
                 return self.ledger.note_restore();
             }
             self.deploy(&desired_apps).await?;
@@ -171,7 +174,7 @@ impl StatefulClient {
     }
 
     async fn request(&mut self, method: Method, path: &str, body: String) -> anyhow::Result<Value> {
-        let answer = self.client.request(method.clone(), path, body).await;
+        let answer = self.api.request(method.clone(), path, body).await;
         ensure_or_finding(answer.status.is_success(), || {
             format!("{method} {path}: {} {}", answer.status, answer.text())
         })?;

@@ -8,6 +8,8 @@ use regency_telemetry::printable;
 /// Maximum width of a table, in terminal columns.
 pub(super) const WIDTH: u16 = 100;
 
+// Some commands print more columns and more detailed states on a terminal than into a pipe, where they keep the layout
+// of earlier releases so that scripts do not break. Those commands take `--wide`.
 /// The flag of lists whose columns in a pipe are fixed, because scripts read them.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct LayoutFlags {

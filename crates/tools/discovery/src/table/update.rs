@@ -1,8 +1,11 @@
-//! The application of one line of the masters' stream to a table.
+//! Updates of the [`Table`], service discovery's copy of the cluster's tasks, apps, stable ports and hosts (its
+//! *items*). A master streams lines of JSON, and each line yields a new table.
 //!
 //! A line is either a *complete* list, which replaces the table's content, or the changes since the line before. One
-//! without changes is a *heartbeat*. Each line is parsed in two parts: its *items*, and the *envelope*, which is the remaining
-//! JSON with the placeholder `{}` for each item.
+//! without changes is a *heartbeat*.
+//!
+//! A line can be too large to buffer, so the parser takes out the items as they arrive. The remaining JSON, with the
+//! placeholder `{}` for each item, is the *envelope*, and is parsed at the end of the line.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,6 +97,8 @@ impl Table {
         if !is_same_cluster && !envelope.complete {
             return Err(UpdateError::Incomplete);
         }
+        // `index` is the position in the masters' log, which can advance while the items stay the same. `revision` is a
+        // local counter of the lines that may have changed them.
         let revision = if envelope.is_heartbeat() {
             self.revision
         } else {

@@ -1,4 +1,7 @@
-//! The records of masters, agents and schedulers.
+//! The DNS records of masters, agents and the schedulers of frameworks, under the names that Mesos-DNS gives them.
+//!
+//! The records are not stored. For each queried name, these functions look up the hosts and add their addresses or
+//! ports to the answer, `Records`.
 
 use std::sync::Arc;
 
@@ -53,7 +56,10 @@ impl<'a> Zone<'a> {
         let index = &self.table.hosts.frameworks_by_domain;
         let frameworks = index.get(name);
         let is_domain_itself = name.is_empty();
+        // In DNS, a name without records still exists if there are names below it (RFC 8020).
         records.exists |= is_domain_itself || !frameworks.is_empty() || index.has_names_below(name);
+        // Schedulers have records only in the domain `mesos`. In other domains, such as `slave.mesos`, a framework's
+        // name is only the parent of the names of its tasks.
         if domain == TaskDomain::Mesos {
             self.add_host_addresses(frameworks, records);
             if let Some(framework) = name.strip_prefix("_framework._tcp.") {

@@ -96,8 +96,9 @@ impl<'a> Zone<'a> {
                 if !filter.selects(endpoint) {
                     return None;
                 }
-                // If another port is mapped to the agent, the task's name under `mesos` has the agent's address. A port of
-                // the container then needs the name that has the container's.
+                // A task can have some ports at its container's address and others that are reached only at the agent's
+                // address. Its name under `mesos` then resolves to the agent, so a port of the container needs a target
+                // that resolves to the container.
                 let is_beside_mapped_port =
                     is_at_container(task, endpoint) && first_agent_only_endpoint(task).is_some();
                 let target = if is_beside_mapped_port {
@@ -127,10 +128,11 @@ impl<'a> Zone<'a> {
         if !is_at_container(task, endpoint) {
             return true;
         }
-        let mut agent = Records::default();
-        self.add_task_addresses(task, TaskDomain::Slave, &mut agent);
+        // The records of the task under `slave.mesos` hold the addresses of its agent.
+        let mut agent_records = Records::default();
+        self.add_task_addresses(task, TaskDomain::Slave, &mut agent_records);
         endpoint
             .address
-            .is_some_and(|address| agent.addresses.contains(&address))
+            .is_some_and(|address| agent_records.addresses.contains(&address))
     }
 }

@@ -83,6 +83,7 @@ pub(crate) struct Demo {
     ledger: PathBuf,
     notify: Box<dyn Fn(DemoEvent) + Send>,
     accounts: Arc<Mutex<Accounts>>,
+    /// The times of the latest subscription, published for the caller. They remain after a disconnection.
     subscription_times: watch::Sender<SubscriptionTimes>,
     held_offers: BTreeMap<String, HeldOffer>,
     /// Offers that a call was made with. Until its call is answered an offer may be sent again
@@ -90,6 +91,7 @@ pub(crate) struct Demo {
     used_offers: VecDeque<String>,
     /// Calls in flight.
     calls: JoinSet<()>,
+    /// The start of the current subscription; `None` while the framework is disconnected.
     subscribed_at: Option<Instant>,
     /// Arrival time of the first offers or update on that subscription. Outstanding offers are sent before anything
     /// else.
@@ -151,8 +153,9 @@ impl Demo {
         self.subscription_times.subscribe()
     }
 
-    /// Launches tasks until `stop` has a value; then waits for open tasks, with that limit (see [`Drain`]), and
-    /// removes the framework.
+    /// Launches tasks until the caller sends a duration through `stop`. Then waits for the open tasks, and removes the
+    /// framework. Open tasks count as lost if none ends for that duration although the cluster responds promptly; see
+    /// [`Drain`].
     pub(crate) async fn run(
         mut self,
         mut stop: watch::Receiver<Option<Duration>>,
@@ -166,7 +169,7 @@ impl Demo {
                 Ok(()) = stop.changed() => if let Some(limit) = *stop.borrow() { break limit },
             }
         };
-        let ending = self.drain(Drain::new(limit)).await?;
+        let ending = self.wait_for_open_tasks(Drain::new(limit)).await?;
         // Pending calls are cancelled, since the teardown removes the framework with all its tasks and offers.
         self.calls.shutdown().await;
         match timeout(TEARDOWN_TIMEOUT, self.framework.teardown()).await {
@@ -186,7 +189,7 @@ impl Demo {
     }
 
     /// Waits until the open tasks have ended, or `drain` gives up.
-    async fn drain(&mut self, mut drain: Drain) -> anyhow::Result<RunEnding> {
+    async fn wait_for_open_tasks(&mut self, mut drain: Drain) -> anyhow::Result<RunEnding> {
         let drain_start = Instant::now();
         let framework = self.framework.clone();
         // A probe tells `drain` how fast the cluster commits. A DECLINE of nothing is committed like any other call.

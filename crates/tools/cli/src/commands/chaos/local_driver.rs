@@ -76,6 +76,7 @@ pub(super) struct LocalDriver {
     next_slot: u16,
     /// HTTP addresses of all slots, used or not.
     slot_addresses: Vec<String>,
+    /// The directory of the files in which the workload's tasks record that they ran.
     ledger_dir: PathBuf,
     /// This release and, for upgrades, an old one, with the members that run the old one.
     programs: Programs,
@@ -92,14 +93,16 @@ impl LocalDriver {
             "'masters' is {n_masters}; expected 1 to {}",
             SLOTS - 1
         );
+
+        // Open the proxies first, because the cluster's configuration names their ports.
         let mut master_flags = master_flags(plan);
         let agent_proxies = AgentProxies::for_plan(plan, SLOTS).await?;
         master_flags.extend(agent_proxies.master_flags(&plan.master_flags));
         let networks = Networks::for_plan(plan, SLOTS);
-        let mut proxies = Vec::new();
+        let mut raft_proxies = Vec::new();
         if plan.scenario.needs_link_proxies() {
             for slot in 1..=n_masters {
-                proxies.push(networks.listen(slot).await?);
+                raft_proxies.push(networks.listen(slot).await?);
             }
         }
         let config = Config {
@@ -108,16 +111,18 @@ impl LocalDriver {
             spare_masters: SLOTS - n_masters,
             master_flags,
             netns: networks.netns(),
-            raft_proxies: proxies.iter().map(|(_, port)| *port).collect(),
+            raft_proxies: raft_proxies.iter().map(|(_, port)| *port).collect(),
             agent_proxies: agent_proxies.ports(),
             log_format: logs.log_format,
             log_filter: logs.log_filter.clone(),
             ..Config::new(&plan.program)
         };
         let mut cluster = Cluster::new(&plan.scratch, &config)?;
-        let links = (!proxies.is_empty()).then(|| Arc::new(Links::default()));
-        if let Some(links) = &links {
-            for ((listener, _), master) in proxies.into_iter().zip(&cluster.masters) {
+
+        // The masters now have addresses, so the proxies can forward to them.
+        let master_links = (!raft_proxies.is_empty()).then(|| Arc::new(Links::default()));
+        if let Some(links) = &master_links {
+            for ((listener, _), master) in raft_proxies.into_iter().zip(&cluster.masters) {
                 let target = raft_address(master)?;
                 links.register_address(target.ip(), u64::from(master.id));
                 links.forward(listener, u64::from(master.id), target);
@@ -126,11 +131,12 @@ impl LocalDriver {
         let agent_links = agent_proxies.start_forwarding(&cluster)?;
         let programs = Programs::for_plan(plan, &mut cluster)?;
         let disks = Disks::mount_all(plan, &cluster)?;
-        // The proxies identify a caller by its pid, so pids must be known before the first election.
+
+        // Start the processes. The proxies identify a caller by its pid, so pids must be known before the first election.
         for member in cluster.masters.iter_mut().chain(&mut cluster.agents) {
             let pid = member.start()?;
             let outgoing = match member.kind {
-                MemberKind::Master => &links,
+                MemberKind::Master => &master_links,
                 MemberKind::Agent => &agent_links,
                 MemberKind::Discovery => &None,
             };
@@ -149,7 +155,7 @@ impl LocalDriver {
         let driver = Self {
             slots: (1..=n_masters).map(|id| (u64::from(id), id)).collect(),
             cluster,
-            master_links: links,
+            master_links,
             agent_links,
             agent_proxy_ports: config.agent_proxies.clone(),
             disks,

@@ -1,4 +1,5 @@
-//! The apps whose definitions differ between clusters, below `regency service list`.
+//! The table of apps whose definitions differ between clusters. When `regency service list` covers several clusters, it
+//! prints this table after their lists of apps.
 //!
 //! A *copy* is the definition of an app in one cluster. Clusters with equal copies form one *variant*.
 
@@ -81,8 +82,12 @@ struct AppDifference<'a> {
     fields: Vec<&'a str>,
 }
 
-pub(super) async fn show(selection: &ClusterSelection, names: &[String]) -> anyhow::Result<()> {
-    let mut lists = try_join_all(names.iter().map(async |name| {
+/// Fetches the apps of the named clusters, and prints those that differ or are missing in some cluster.
+pub(super) async fn show(
+    selection: &ClusterSelection,
+    cluster_names: &[String],
+) -> anyhow::Result<()> {
+    let mut lists = try_join_all(cluster_names.iter().map(async |name| {
         fetch(&selection.flags.for_cluster(name))
             .await
             .with_context(|| format!("cannot compare the apps of {name}"))
@@ -93,14 +98,14 @@ pub(super) async fn show(selection: &ClusterSelection, names: &[String]) -> anyh
             list.apps.retain(|app| is_within(&app.id, group));
         }
     }
-    let differences = compare(names, &lists);
+    let differences = compare(cluster_names, &lists);
     if selection.is_json {
-        return print(json!({"compared": names, "differences": differences}));
+        return print(json!({"compared": cluster_names, "differences": differences}));
     }
     if differences.is_empty() {
         return print(format!(
             "the definitions are the same in {}; service ports are not compared",
-            names.join(", ")
+            cluster_names.join(", ")
         ));
     }
     let rows = differences.iter().map(|difference| {
@@ -137,9 +142,9 @@ async fn fetch(masters: &ClusterFlags) -> anyhow::Result<AppList> {
     Ok(list)
 }
 
-fn compare<'a>(names: &'a [String], lists: &'a [AppList]) -> Vec<AppDifference<'a>> {
+fn compare<'a>(cluster_names: &'a [String], lists: &'a [AppList]) -> Vec<AppDifference<'a>> {
     let mut apps = BTreeMap::<&str, Copies<'a>>::new();
-    for (name, list) in names.iter().zip(lists) {
+    for (name, list) in cluster_names.iter().zip(lists) {
         for app in &list.apps {
             apps.entry(&app.id).or_default().insert(name, app);
         }
@@ -147,7 +152,7 @@ fn compare<'a>(names: &'a [String], lists: &'a [AppList]) -> Vec<AppDifference<'
     let differences = apps.into_iter().map(|(app, copies)| {
         let fields = differing_fields(&copies);
         let variants = group_into_variants(&copies, &fields);
-        let missing_in = names
+        let missing_in = cluster_names
             .iter()
             .map(String::as_str)
             .filter(|it| !copies.contains_key(it))

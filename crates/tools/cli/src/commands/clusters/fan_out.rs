@@ -105,7 +105,8 @@ async fn query(
     output
 }
 
-/// Completes the error of a peer without output with what the home cluster knows about that peer.
+/// Sets the error of a peer that produced no output. If the home cluster knows why the peer is unreachable, that reason
+/// is used. Otherwise the error of the child process is used, with the time since the peer's last answer.
 async fn explain_silent_peer(selection: &ClusterSelection, output: &mut ClusterOutput) {
     let process_error = output.error.take();
     // The entry is from before the process failed; the home cluster may have noticed the failure since.
@@ -114,9 +115,9 @@ async fn explain_silent_peer(selection: &ClusterSelection, output: &mut ClusterO
     {
         output.cluster = current;
     }
-    let error_with_age = process_error
+    let process_error_with_age = process_error
         .map(|error| format!("{error} ({})", list::describe_last_answer(&output.cluster)));
-    output.error = list::describe_unreachable(&output.cluster).or(error_with_age);
+    output.error = list::describe_unreachable(&output.cluster).or(process_error_with_age);
 }
 
 async fn current_entry(selection: &ClusterSelection, name: &str) -> Option<ClusterEntry> {
@@ -194,6 +195,7 @@ impl ClusterOutput {
             let result = (!self.stdout.is_empty())
                 .then(|| serde_json::from_str::<Value>(&self.stdout))
                 .transpose()?;
+            // The age is the time since the cluster's last answer. A cluster that returned a result has just answered.
             let age_ms = if result.is_some() {
                 Some(0)
             } else {

@@ -45,7 +45,8 @@ impl Timeline {
         new_events
     }
 
-    /// The event in a later record, unless it changes nothing.
+    /// Takes one of the records that follow the initial state in a subscription. Returns its event if that is a change
+    /// which should be printed.
     pub(super) fn apply_record(&mut self, record: master::Event) -> Option<ClusterEvent> {
         let task_state = record.task_updated.as_ref().map(|it| it.state());
         let mut event = ClusterEvent::from_record(record)?;
@@ -60,6 +61,7 @@ impl Timeline {
             return Some(event);
         };
         let has_new_state = previous.state != event.state;
+        // Checks send further updates for a task that stays "running", so in that state a new message is a change too.
         let runs_with_new_message =
             previous.state == "running" && previous.message != event.message;
         (has_new_state || runs_with_new_message).then_some(event)

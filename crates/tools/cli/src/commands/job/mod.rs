@@ -223,6 +223,8 @@ fn parse_variable(text: &str) -> anyhow::Result<(String, String)> {
     Ok((name.to_owned(), value.to_owned()))
 }
 
+/// Carries out a command. The three commands that can follow runs until they end are handled here, because their exit
+/// status depends on the outcome of the runs.
 pub(crate) fn run(command: JobCommand) -> anyhow::Result<ExitCode> {
     block_on_status(async {
         match command {
@@ -246,7 +248,7 @@ pub(crate) fn run(command: JobCommand) -> anyhow::Result<ExitCode> {
             }
             JobCommand::Retry { job, run, flags } => {
                 let api = JobClient::connect(&flags.common.masters).await?;
-                // `latest` is resolved first, because a repetition of the request must name the same run.
+                // Fetch the run to resolve `latest` to an id. Otherwise a repeated request could name a newer run.
                 let run = api.run(&job, &run).await?.id;
                 follow_unless_detached(
                     &api,
@@ -304,7 +306,9 @@ async fn follow_unless_detached(
     })?
 }
 
-/// Carries out a command that does not wait for runs.
+/// Carries out a command that does not wait for runs. Each arm sends its requests and prints the response.
+///
+/// `JobClient::run` only fetches a run and starts nothing. Several arms call it first to resolve `latest` to an id.
 async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
     let connect = async |common: &QueryFlags| JobClient::connect(&common.masters).await;
     match command {
@@ -334,6 +338,7 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
                 .await?
                 .switch_schedules(&job, "resume")
                 .await?;
+            // `report::pause` describes the result of both pausing and resuming.
             print_json_or_text(&common, &result, || report::pause(&result))
         }
         JobCommand::List(common) => {

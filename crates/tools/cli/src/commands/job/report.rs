@@ -1,7 +1,11 @@
-//! The text that the `regency job` commands print.
+//! The text that the `regency job` commands print. Functions such as `list`, `status` and `run` only format a
+//! response of the masters; they send no request.
 //!
-//! A *run* is one execution of a job. The run of an *array* has several *indexes*, and each index has *attempts*, one task
-//! each. A *backfill* is a run for a due time in the past.
+//! A *run* is one execution of a job. The run of an *array* has several *indexes*, and each index has *attempts*, one
+//! task each. A *backfill* is a run for a due time in the past.
+//!
+//! Some texts suggest a command to the user. `with_cluster_flag` adds the current `--cluster`, if any, to such
+//! commands.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -44,6 +48,7 @@ fn details(run: &Run) -> Vec<String> {
     if counts.total > 1 && run.launches > 0 {
         parts.push(array_counts(run));
     }
+    // The submitter of a run may choose only some indexes of the array. The others count as skipped.
     if counts.skipped > 0 {
         parts.push(format!("{} not chosen", counts.skipped));
     }
@@ -105,6 +110,7 @@ pub(super) fn progress(run: &Run) -> String {
     [vec![state], details(run)].concat().join("; ")
 }
 
+/// The result of `apply`: one line for each job, with its change and its next due time.
 pub(crate) fn applied(applied: &Applied, is_dry_run: bool) -> String {
     let lines = applied.jobs.iter().map(|job| {
         let verb = if is_dry_run { "would be " } else { "" };
@@ -161,6 +167,7 @@ fn next_run_cell(job: &JobSummary) -> Option<String> {
     }
 }
 
+/// The table of jobs.
 pub(super) fn list(list: &JobList) -> String {
     if list.jobs.is_empty() {
         return with_cluster_flag("no jobs; 'regency job apply FILE' defines some");
@@ -301,6 +308,7 @@ pub(super) fn explanation(status: &JobStatus) -> String {
     }
 }
 
+/// The full description of one run, with its attempts.
 pub(super) fn run(run: &Run) -> String {
     let mut lines = vec![format!("run {} of {}: {}", run.id, run.job, progress(run))];
     let origin = match (&run.schedule, &run.submitter) {

@@ -95,9 +95,9 @@ pub(super) async fn run(operator: OperatorClient, request: RunRequest) -> anyhow
         builder = builder.offer_constraints(constraints);
     }
     let (framework, events) = builder.connect()?;
-    let run = format!("{:06x}", rand::random::<u32>() & 0xff_ffff);
+    let task_id_suffix = format!("{:06x}", rand::random::<u32>() & 0xff_ffff);
     let driver = Driver {
-        instances: TaskInstances::new(request.spec, &run, request.instances),
+        instances: TaskInstances::new(request.spec, &task_id_suffix, request.instances),
         detach: request.detach,
         stdin: request.stdin.map(|pipe| (pipe, operator.clone())),
         stdin_copy: JoinSet::new(),
@@ -108,7 +108,7 @@ pub(super) async fn run(operator: OperatorClient, request: RunRequest) -> anyhow
         calls: JoinSet::new(),
         output_copies: JoinSet::new(),
         end_signals: BTreeMap::new(),
-        waiting_since: Instant::now(),
+        last_change_at: Instant::now(),
         reported_reason: None,
         signal: None,
     };
@@ -133,8 +133,9 @@ struct Driver {
     output_copies: JoinSet<Result<(), CopyError>>,
     /// By task id: notifies the copies of a task's output that the task has ended.
     end_signals: BTreeMap<String, watch::Sender<bool>>,
-    /// The time of the last launch, start of a task, or change of the connection.
-    waiting_since: Instant,
+    /// The time of the last launch, start of a task, or change of the connection. Both `REPORT_AFTER` and
+    /// `EARLY_FAILURE_WINDOW` are counted from it.
+    last_change_at: Instant,
     /// The last reason for waiting that was printed.
     reported_reason: Option<String>,
     /// The number of the signal that ended this run.
@@ -155,6 +156,8 @@ impl Driver {
             if !self.instances.have_all_ended() {
                 return Ok(ExitCode::SUCCESS);
             }
+            // All tasks ended before this process could detach. Nothing is left to keep running, so the framework is
+            // torn down below, as in an attached run.
             if self.instances.exit_status() != 0 {
                 print_notice("it has failed already; 'regency logs' shows what it wrote");
             }
@@ -217,7 +220,7 @@ impl Driver {
 
     fn is_over(&self) -> bool {
         // A command that cannot start fails immediately, and a detached run should report that.
-        let is_past_early_failures = self.waiting_since.elapsed() >= EARLY_FAILURE_WINDOW;
+        let is_past_early_failures = self.last_change_at.elapsed() >= EARLY_FAILURE_WINDOW;
         let may_detach =
             self.wants_to_detach() && self.instances.have_all_started() && is_past_early_failures;
         may_detach || self.instances.have_all_ended()
@@ -339,7 +342,7 @@ impl Driver {
             // Like a local command whose output pipe was closed.
             Err(CopyError::Closed(_)) => {
                 self.signal = Some(SIGPIPE);
-                self.stop();
+                self.kill_tasks();
             }
             Err(error) => print_notice(&error.to_string()),
         }
@@ -365,13 +368,14 @@ impl Driver {
             StopSignal::Interrupt => SIGINT,
             StopSignal::Terminate => SIGTERM,
         });
-        self.stop();
+        self.kill_tasks();
         if !self.instances.have_all_ended() {
             print_notice("killing the task; once more leaves without waiting for its end");
         }
     }
 
-    fn stop(&mut self) {
+    /// Stops launching tasks, and requests the kill of those that were launched.
+    fn kill_tasks(&mut self) {
         for task_id in self.instances.stop() {
             let framework = self.framework.clone();
             let task_id = TaskId { value: task_id };
@@ -395,12 +399,12 @@ impl Driver {
     }
 
     fn reset_wait(&mut self) {
-        self.waiting_since = Instant::now();
+        self.last_change_at = Instant::now();
         self.reported_reason = None;
     }
 
     async fn report_wait_reason(&mut self) {
-        if self.waiting_since.elapsed() < REPORT_AFTER {
+        if self.last_change_at.elapsed() < REPORT_AFTER {
             return;
         }
         if let Some(reason) = self.wait_reason().await

@@ -118,11 +118,14 @@ impl TaskInstances {
                 break;
             };
             let Some(resources) = remaining.take(&self.spec.needs()) else {
+                // Remember the largest offer that was too small even for one instance, for `decline_reason`. Offers are
+                // compared by cpus first, and then by memory.
                 let offered = (remaining.amount("cpus"), remaining.amount("mem"));
                 let is_largest = self
                     .largest_declined_offer
                     .is_none_or(|largest| largest < offered);
-                if tasks.is_empty() && is_largest {
+                let is_declined = tasks.is_empty();
+                if is_declined && is_largest {
                     self.largest_declined_offer = Some(offered);
                 }
                 break;
@@ -163,7 +166,7 @@ impl TaskInstances {
         if instance.phase == InstancePhase::Ended {
             return Vec::new();
         }
-        let mut changes = Vec::new();
+        let mut events = Vec::new();
         let exit = Exit::from_message(&message);
         // An exit status proves that the command ran, even if no TASK_RUNNING was received.
         let has_started = state == TaskState::Running || exit.is_some();
@@ -171,7 +174,7 @@ impl TaskInstances {
             if instance.phase != InstancePhase::Running
                 && let Some(agent_id) = &status.agent_id
             {
-                changes.push(InstanceEvent::Started {
+                events.push(InstanceEvent::Started {
                     task_id: task_id.clone(),
                     agent_id: agent_id.value.clone(),
                 });
@@ -183,11 +186,11 @@ impl TaskInstances {
             TaskState::Dropped if !self.stopped => {
                 instance.phase = InstancePhase::Waiting;
                 let note = format!("{task_id} was not started ({message}); trying again");
-                changes.push(InstanceEvent::Note(note));
+                events.push(InstanceEvent::Note(note));
             }
             TaskState::Unreachable => {
                 let note = format!("the agent of {task_id} is unreachable; waiting for it");
-                changes.push(InstanceEvent::Note(note));
+                events.push(InstanceEvent::Note(note));
             }
             _ if is_terminal(status) => {
                 instance.phase = InstancePhase::Ended;
@@ -199,11 +202,11 @@ impl TaskInstances {
                     code == 0 || matches!(exit, Some(Exit::Exited(_) | Exit::Container(_)));
                 let reason = (!exited_on_its_own)
                     .then(|| format!("{task_id} {}: {message}", end_phrase(state)));
-                changes.push(InstanceEvent::Ended { task_id, reason });
+                events.push(InstanceEvent::Ended { task_id, reason });
             }
             _ => {}
         }
-        changes
+        events
     }
 
     /// Stops launching, and ends the instances that wait for an offer. Returns the tasks to kill.
@@ -405,11 +408,8 @@ mod tests {
     fn a_dropped_task_is_launched_again_under_another_id() {
         let mut run = launches(1, false);
         assert_eq!(ids(&run.tasks_for_offer(&offer("h", 1.0))), ["n.r"]);
-        let changes = run.apply_update(&status("n.r", TaskState::Dropped, "the offer is gone"));
-        assert!(
-            matches!(changes[..], [InstanceEvent::Note(_)]),
-            "{changes:?}"
-        );
+        let events = run.apply_update(&status("n.r", TaskState::Dropped, "the offer is gone"));
+        assert!(matches!(events[..], [InstanceEvent::Note(_)]), "{events:?}");
         assert_eq!(ids(&run.tasks_for_offer(&offer("h", 1.0))), ["n.r~2"]);
         assert_eq!(run.apply_update(&status("n.r", TaskState::Running, "")), []);
         let started = InstanceEvent::Started {

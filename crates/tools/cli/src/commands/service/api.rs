@@ -30,7 +30,7 @@ use crate::commands::{ClusterFlags, request};
 const UNKNOWN_ID_TEXT: &str = "does not exist";
 const ID_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
 
-/// The feature level from which on masters know this field.
+/// The feature level that the cluster needs for `field`, one of the fields that Regency adds to Marathon's apps.
 fn feature_level(field: &str) -> u32 {
     match field {
         "upstreams" | "shutdownDelaySeconds" => FEATURE_LEVEL_DISCOVERY,
@@ -122,23 +122,23 @@ impl MarathonClient {
         let parameters = change.force_parameter(force) + "&dryRun=true";
         let steps = DryRun::deserialize(self.send(change, &parameters).await?)?.steps;
         let actions = steps.into_iter().flat_map(|it| it.actions);
-        let stops: Vec<_> = actions
+        let plans_with_ids_only: Vec<_> = actions
             .filter(DeploymentAction::is_stop)
             .map(|it| ChangePlan {
                 id: it.app.into_owned(),
                 ..ChangePlan::default()
             })
             .collect();
-        if stops.is_empty() {
-            return Ok(stops);
+        if plans_with_ids_only.is_empty() {
+            return Ok(plans_with_ids_only);
         }
         // The steps only name the apps. A second dry run gets their plans, with details such as volumes.
         let response = self
             .send(change, &format!("{parameters}&plan=true"))
             .await?;
-        // Masters of 0.2.0 make no plans.
+        // Masters of 0.2.0 make no plans, so only the ids of the apps can be returned for them.
         let plans = DryRun::deserialize(response)?.plan;
-        Ok(plans.map_or(stops, |all| {
+        Ok(plans.map_or(plans_with_ids_only, |all| {
             all.into_iter().filter(|it| it.action == "remove").collect()
         }))
     }
@@ -200,11 +200,11 @@ impl MarathonClient {
     /// Ends the canary of the version that was read.
     pub(super) async fn promote(&self, app: &App, force: bool) -> anyhow::Result<()> {
         let mut path = format!("/regency/promote{}?force={force}", app.id);
-        path.extend(
-            app.condition
-                .version_number
-                .map(|it| format!("&ifVersion={it}")),
-        );
+        let version_parameter = app
+            .condition
+            .version_number
+            .map(|it| format!("&ifVersion={it}"));
+        path.push_str(&version_parameter.unwrap_or_default());
         request::send::<IgnoredAny>(&self.0, Method::POST, &path, None).await?;
         Ok(())
     }
@@ -214,7 +214,8 @@ impl MarathonClient {
         self.check_non_marathon_fields(change).await?;
         let is_partial = change.method == Method::PATCH;
         let mut path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
-        path.extend(change.if_version.map(|it| format!("&ifVersion={it}")));
+        let version_parameter = change.if_version.map(|it| format!("&ifVersion={it}"));
+        path.push_str(&version_parameter.unwrap_or_default());
         let body = Some(&change.body).filter(|body| !body.is_null());
         let failure = match self.0.request(&change.method, &path, body).await {
             Ok(response) => return Ok(response),
@@ -231,7 +232,8 @@ impl MarathonClient {
         })
     }
 
-    /// The message for a `change` that the deployment `id` blocks.
+    /// The message for a `change` that the deployment `id` blocks. `caveat` is appended to it, and is either empty or a
+    /// warning that an earlier attempt of the request may still take effect.
     async fn describe_lock(
         &self,
         id: &str,

@@ -60,9 +60,13 @@ impl App {
         self.condition.status == "failing"
     }
 
-    /// The id of the task that failed last if the newest version fails to start, or else of the one that started last.
+    /// The id of the task whose logs are displayed if the user names none.
+    ///
+    /// If the newest version fails to start, this is the task that failed last. Otherwise it is the unfinished task
+    /// that started last, and the last failed task is only the fallback.
     pub(super) fn default_task_for_logs(&self) -> Option<&str> {
         let new_version_failures = &self.condition.failures;
+        // That list has the newest failure first. `last_task_failure` may be from an older version.
         let last_failure = new_version_failures
             .first()
             .or(self.last_task_failure.as_ref());
@@ -90,17 +94,20 @@ impl App {
 
     /// The task whose id is `name`, or whose UUID begins with `name`.
     pub(super) fn task(&self, name: &str) -> anyhow::Result<&AppTask<'static>> {
-        // `match_task` takes a bare prefix of a UUID only from four digits on, but a shorter one as in `/web.3f`.
-        let qualified = format!("{}.{name}", self.id);
+        // `match_task` accepts a bare prefix of a UUID only if it has at least four digits, but it accepts a shorter
+        // one after the app's id, as in `/web.3f`. The app is known here, so `name` is tried in both forms.
+        let name_with_app_id = format!("{}.{name}", self.id);
         let tasks = names::resolve(&self.tasks, |task| {
             // `NameMatch::Name` means that `name` is that of the app, which selects no particular task.
             let id_match =
                 names::match_task(name, &task.id).filter(|kind| *kind != NameMatch::Name);
-            id_match.or_else(|| names::match_task(&qualified, &task.id))
+            id_match.or_else(|| names::match_task(&name_with_app_id, &task.id))
         });
-        let has_empty_prefix = qualified.ends_with('.');
+        // An empty `name`, or one such as `web.`, has no digit of a UUID and matches every task. It is refused even if
+        // the app has only one task.
+        let has_uuid_digits = !name_with_app_id.ends_with('.');
         match tasks[..] {
-            [task] if !has_empty_prefix => Ok(task),
+            [task] if has_uuid_digits => Ok(task),
             _ => Err(anyhow!(
                 "'{name}' is not one instance of {0}; see 'regency service status {0}'",
                 self.id

@@ -23,8 +23,10 @@ pub(crate) async fn confirm(
     flags: &DeployFlags,
     confirmation: ConfirmationFlags,
 ) -> anyhow::Result<()> {
-    // Several changes always get a dry run, so that none is made if a later one would be refused.
-    if matches!(changes, [change] if !change.may_delete()) {
+    // A single change that cannot delete anything needs no dry run. Several changes always get one; otherwise the first
+    // could be made although a later one is refused.
+    let is_single_harmless_change = matches!(changes, [change] if !change.may_delete());
+    if is_single_harmless_change {
         return Ok(());
     }
     let api = MarathonClient::connect(&flags.common.masters).await?;
@@ -32,20 +34,22 @@ pub(crate) async fn confirm(
     for change in changes {
         deletions.extend(api.dry_run_for_deletions(change, flags.force).await?);
     }
+    // An app is deleted implicitly if the user did not name it.
     let ids = deletions.iter().map(|it| it.id.clone());
-    let others: Vec<_> = ids
+    let implicit_deletions: Vec<_> = ids
         .filter(|id| named_app.is_none_or(|it| it.trim_matches('/') != id.trim_matches('/')))
         .collect();
-    let n_others = others.len();
-    if n_others > 0 {
+    let n_implicit_deletions = implicit_deletions.len();
+    if n_implicit_deletions > 0 {
         let cause = match named_app {
             Some(_) => "the same deployment created",
+            // A file that defines a group of apps replaces the whole group, which deletes the apps that it omits.
             None => "the group leaves out",
         };
         writeln!(
             std::io::stderr(),
-            "deleting {n_others} app(s) that {cause}: {}",
-            abridged(others).join(", ")
+            "deleting {n_implicit_deletions} app(s) that {cause}: {}",
+            abridged(implicit_deletions).join(", ")
         )?;
     }
     for line in abridged(deletions.iter().flat_map(volume_effects).collect()) {
@@ -53,7 +57,7 @@ pub(crate) async fn confirm(
     }
     let destroys = |plan: &ChangePlan| !plan.volumes.destroyed.is_empty();
     let destroys_data = deletions.iter().any(destroys);
-    let deletes_other_app = n_others > 0 && named_app.is_some();
+    let deletes_other_app = n_implicit_deletions > 0 && named_app.is_some();
     if destroys_data || deletes_other_app {
         confirmation.confirm("Continue?")?;
     } else if !deletions.is_empty()

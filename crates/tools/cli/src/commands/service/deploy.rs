@@ -94,7 +94,7 @@ pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()>
         version: app.version,
         warnings: None,
     };
-    // This request is not sent, and only selects the deployments to wait for.
+    // `await_all` needs a request to select the deployments to wait for. This one names the app, and is never sent.
     let scope = DeploymentRequest::new(Method::GET, app_path(id), Value::Null);
     let started = StartedDeployments {
         api,
@@ -116,6 +116,7 @@ pub(crate) async fn check_all(
 ) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&flags.common.masters).await?;
     for change in changes {
+        // Only the success of the dry run matters here, not the list of apps that the change would delete.
         api.dry_run_for_deletions(change, flags.force).await?;
     }
     Ok(())
@@ -157,10 +158,11 @@ pub(crate) async fn await_all(
     mut report: impl FnMut(Value) -> anyhow::Result<()>,
 ) -> anyhow::Result<BTreeSet<String>> {
     let mut all_paused = BTreeSet::new();
+    // All deployments share one `--timeout`. The deadline is `None` if the timeout is too large to be represented.
     let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
     for (change, deployment) in started {
         let mut paused = BTreeSet::new();
-        let mut success_word = success_word;
+        let mut outcome_word = success_word;
         if !flags.detach {
             let time_left = deadline.map_or(flags.timeout, |it| {
                 it.duration_since(tokio::time::Instant::now())
@@ -173,9 +175,10 @@ pub(crate) async fn await_all(
             }
             if change.is_scaling() && !standstill.failures.is_empty() {
                 // The app has its new count, but "deployed" would suggest that its upgrade succeeded too.
-                success_word = "scaled";
+                outcome_word = "scaled";
             }
-            let will_report_deployed = success_word == DEPLOYED && paused.is_empty();
+            // "deployed" alone would be misleading if there was nothing to roll out, so a remark precedes it.
+            let will_report_deployed = outcome_word == DEPLOYED && paused.is_empty();
             if will_report_deployed
                 && let Some(remark) = api
                     .remark_if_nothing_deployed(&deployment.deployment_id)
@@ -184,7 +187,7 @@ pub(crate) async fn await_all(
                 writeln!(std::io::stderr(), "{remark}")?;
             }
         }
-        print_outcome(api, deployment, flags, success_word, &paused, &mut report).await?;
+        print_outcome(api, deployment, flags, outcome_word, &paused, &mut report).await?;
         all_paused.extend(paused);
     }
     Ok(all_paused)

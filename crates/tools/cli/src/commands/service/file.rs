@@ -79,8 +79,9 @@ impl ServiceDefinitions {
         {
             document.node = members.remove(0).value;
         }
+        // Marathon's pods become apps with sidecars. A copy is translated, because the line of an error has to be
+        // looked up in the unchanged document.
         let mut node = document.node.clone();
-        // Marathon's pods become apps with sidecars.
         if let Err(error) = pod::translate_all(&mut node, warnings) {
             bail!("{}: {error}", document.location(error.path.split('.')));
         }
@@ -89,7 +90,9 @@ impl ServiceDefinitions {
             self.groups.push(document, &GROUP, warnings);
             return Ok(());
         }
-        if matches!(document.node, Node::Scalar(Value::Null, _)) {
+        // YAML has an empty document after a final `---`, for example.
+        let is_empty_document = matches!(document.node, Node::Scalar(Value::Null, _));
+        if is_empty_document {
             return Ok(());
         }
         self.has_list |= matches!(document.node, Node::List(_));
@@ -128,6 +131,7 @@ impl ServiceDefinitions {
         let parts = self.into_parts()?.into_iter();
         let requests = parts.map(|(path, body, source)| {
             let mut request = DeploymentRequest::new(Method::PUT, path, body);
+            // Otherwise the masters would keep the stored value of such a field after it was deleted from the file.
             request.set_omitted_non_marathon_fields_to_null();
             request.source = Some(source);
             request
@@ -135,7 +139,8 @@ impl ServiceDefinitions {
         Ok(requests.collect())
     }
 
-    /// The path, body and source of each request.
+    /// Returns three things for each request: its URL path, its JSON body, and the documents that it came from, which
+    /// give the file and line for an error. A `DefinitionList` wraps pairs of such a body and its document.
     fn into_parts(mut self) -> anyhow::Result<Vec<(String, Value, RequestSource)>> {
         let mut parts = Vec::new();
         for (group, document) in self.groups.0 {

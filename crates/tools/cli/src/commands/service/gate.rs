@@ -1,7 +1,11 @@
-//! The gates of a rollout, `beforeDeploy` and the canary, as commands report them.
+//! The gates of a rollout, as the `regency service` commands report them.
 //!
-//! A *gate* is a point at which the rollout of a new version waits. `beforeDeploy` is a job that must succeed first. The
-//! *canary* is the first instances of the new version; the others follow when an operator or a timer *promotes* it.
+//! A *gate* is a point at which the rollout of a new version waits: for the apps that it depends on, for
+//! `beforeDeploy`, or at the canary. `beforeDeploy` is a job that must succeed first. The *canary* is the first
+//! instances of the new version; the others follow when an operator or a timer *promotes* it.
+//!
+//! A version can be *halted* while it waits for a dependency, for example when that app is deleted. It then waits until
+//! a user applies it again.
 
 use std::io::Write as _;
 
@@ -22,17 +26,18 @@ use crate::commands::{ClusterFlags, request};
 pub(super) struct GateFailure {
     app: String,
     cause: String,
-    job: Option<String>,
-    run: Option<String>,
+    before_deploy_job: Option<String>,
+    before_deploy_run: Option<String>,
 }
 
 impl GateFailure {
+    /// Prints the end of the stderr of the last attempt to run `beforeDeploy`, if there was one.
     pub(super) async fn show_stderr(
         &self,
         api: &MarathonClient,
         masters: &ClusterFlags,
     ) -> anyhow::Result<()> {
-        let (Some(job), Some(run)) = (&self.job, &self.run) else {
+        let (Some(job), Some(run)) = (&self.before_deploy_job, &self.before_deploy_run) else {
             return Ok(());
         };
         let runs = request::path_below(routes::JOBS, job)? + "/runs";
@@ -94,8 +99,8 @@ impl App {
         Err(GateFailure {
             app: self.id.clone(),
             cause,
-            job: condition.before_deploy_job.clone(),
-            run: condition.before_deploy_run.as_deref().map(str::to_owned),
+            before_deploy_job: condition.before_deploy_job.clone(),
+            before_deploy_run: condition.before_deploy_run.as_deref().map(str::to_owned),
         })
     }
 }

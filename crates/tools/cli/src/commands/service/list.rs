@@ -2,6 +2,9 @@
 //!
 //! A *gate* is a point at which the rollout of a new version waits: a dependency, its `beforeDeploy` job, or its
 //! canary. An app is *held* after a restore, until an operator releases it.
+//!
+//! The status column has two forms. A terminal or `--wide` gets the status that the masters report, and other output
+//! gets the words that scripts wait for. Both add the *cause*, if something keeps the app from running as defined.
 
 use std::collections::BTreeMap;
 
@@ -40,6 +43,8 @@ pub(super) async fn show(
     let apps: Vec<App> = serde_json::from_value(apps.into())?;
     let awaited = awaited_apps(&apps);
     let rows = apps.iter().map(|app| {
+        // The launch queue knows why instances cannot start. If it has no reason for this app, the obstacle that the
+        // masters report in the app's condition is used.
         let wait_reason = reasons.get(&app.id).or(app.condition.obstacle.as_ref());
         let status = if is_wide {
             wide_status(app, wait_reason, awaited.get(app.id.as_str()).copied())
@@ -66,21 +71,23 @@ pub(super) async fn show(
     ))
 }
 
-/// For each app whose newest version serves in full, the first app of its deployment whose version does not.
+/// Finds the apps that only wait for another app of their deployment. An app is *complete* when all of its instances
+/// serve with its newest configuration. The result maps the id of each complete app to the id of the first incomplete
+/// app in the same deployment, if there is one.
 fn awaited_apps(apps: &[App]) -> BTreeMap<&str, &str> {
     let (complete, incomplete): (Vec<&App>, Vec<&App>) = apps
         .iter()
         .partition(|app| app.condition.up_to_date >= app.instances);
-    let mut by_deployment = BTreeMap::<&str, &str>::new();
+    let mut first_incomplete_by_deployment = BTreeMap::<&str, &str>::new();
     for app in incomplete {
         for deployment in &app.deployments {
-            by_deployment
+            first_incomplete_by_deployment
                 .entry(deployment.id.as_ref())
                 .or_insert(app.id.as_str());
         }
     }
     let pairs = complete.into_iter().filter_map(|app| {
-        let other = by_deployment.get(&*app.deployments.first()?.id)?;
+        let other = first_incomplete_by_deployment.get(&*app.deployments.first()?.id)?;
         Some((app.id.as_str(), *other))
     });
     pairs.collect()
@@ -121,6 +128,7 @@ fn status_for_scripts(app: &App, wait_reason: Option<&String>) -> String {
     match cause(app, wait_reason) {
         Some(cause) if status == "held" => cause,
         Some(cause) if app.has_failed_gate() || app.is_failing() => format!("failing: {cause}"),
+        // `cause` returns the gate's name if the app waits only for that gate, which is a normal part of a rollout.
         Some(cause) if app.gate_name() == Some(cause.as_str()) => format!("deploying: {cause}"),
         Some(cause) => format!("waiting: {cause}"),
         None if !app.deployments.is_empty() => "deploying".to_owned(),
@@ -132,7 +140,8 @@ fn status_for_scripts(app: &App, wait_reason: Option<&String>) -> String {
     }
 }
 
-/// The most important reason why an app does not run as it is defined.
+/// The most important reason why an app does not run as it is defined: the reason why it is held, its failures, the
+/// name of its gate, or `wait_reason`. The latter is the launch queue's reason, or else the app's `condition.obstacle`.
 fn cause(app: &App, wait_reason: Option<&String>) -> Option<String> {
     let condition = &app.condition;
     if condition.status == "held" {
@@ -149,8 +158,9 @@ fn cause(app: &App, wait_reason: Option<&String>) -> Option<String> {
             condition.failure_count
         ));
     }
-    // At a gate, `obstacle` is the long description of that gate. A different reason comes from the launch queue, such
-    // as a lack of room, and is shown unless the gate has failed.
+    // At a gate, `obstacle` is the long description of that gate. If `wait_reason` equals it, the launch queue had
+    // nothing to add, and the gate's short name is enough. A different reason, such as a lack of room, is displayed
+    // instead of the name, unless the gate has failed.
     let waits_only_for_gate = wait_reason == condition.obstacle.as_ref();
     match app.gate_name() {
         Some(gate) if app.has_failed_gate() || waits_only_for_gate => Some(gate.to_owned()),

@@ -85,6 +85,7 @@ pub(crate) async fn show_all(id: &str, flags: &OutputFlags) -> anyhow::Result<()
 }
 
 struct InstanceLogs<'a> {
+    /// The client for apps. It wraps the general operator client, `api.0`, which reads tasks and sandboxes.
     api: MarathonClient,
     /// The id of an app or group.
     id: &'a str,
@@ -152,6 +153,9 @@ impl InstanceLogs<'_> {
     }
 
     /// Prints lines as they are written, until the apps are removed.
+    ///
+    /// It starts a copy for each current instance. It then polls the masters, to start copies for new instances and to
+    /// signal the copies of those that have ended. Each copy returns whether it could read all of its output.
     async fn follow(&self) -> anyhow::Result<()> {
         let mut instances = self.instances().await?;
         let n_current = instances
@@ -167,7 +171,8 @@ impl InstanceLogs<'_> {
             print_to_stderr(format!("--- waiting for an instance of {}", self.id))?;
         }
         let mut copies = JoinSet::new();
-        // For each known task, the signal to its copy that it has ended.
+        // The end signal of each known task, by task id. Tasks that are not printed have one too; otherwise the next
+        // poll would take them for new instances.
         let mut end_signals = BTreeMap::new();
         for (id, task) in &instances {
             let (end_signal, has_ended) = watch::channel(task.has_ended());
@@ -191,8 +196,9 @@ impl InstanceLogs<'_> {
                 }
             }
             signal_ends(&mut end_signals, &instances)?;
-            while let Some(is_complete) = copies.try_join_next() {
-                n_unreadable += usize::from(!is_complete??);
+            while let Some(joined_copy) = copies.try_join_next() {
+                let is_complete = joined_copy??;
+                n_unreadable += usize::from(!is_complete);
             }
             // If all copies have ended while instances still run, none can be read, for example because access is
             // denied. The command then fails instead of waiting without output.
@@ -200,11 +206,13 @@ impl InstanceLogs<'_> {
                 ensure_all_readable(n_unreadable)?;
             }
         }
+        // The apps have been removed. The remaining copies print what is left and then end.
         for end_signal in end_signals.values() {
             end_signal.send_replace(true);
         }
-        while let Some(is_complete) = copies.join_next().await {
-            n_unreadable += usize::from(!is_complete??);
+        while let Some(joined_copy) = copies.join_next().await {
+            let is_complete = joined_copy??;
+            n_unreadable += usize::from(!is_complete);
         }
         print_to_stderr(format!("--- {} was removed", self.id))?;
         ensure_all_readable(n_unreadable)

@@ -364,7 +364,8 @@ async fn show_versions(app: &str, diff: bool, common: &QueryFlags) -> anyhow::Re
     }
 }
 
-/// Returns what the requests would change, and warns about apps that a deployment in progress locks.
+/// Returns what the requests would change. Warns about each app that needs `--force` because a deployment in progress
+/// locks it.
 pub(super) async fn plans(
     changes: &[DeploymentRequest],
     masters: &ClusterFlags,
@@ -384,7 +385,7 @@ pub(super) async fn plans(
         if api
             .app(&plan.id)
             .await
-            .is_ok_and(|app| expects_further_change(&app))
+            .is_ok_and(|app| is_waiting_at_gate(&app))
         {
             continue;
         }
@@ -398,7 +399,8 @@ pub(super) async fn plans(
 }
 
 /// Whether the app's deployment has failed at a step such as `beforeDeploy`, or waits for a promotion or another app.
-fn expects_further_change(app: &app::App) -> bool {
+/// The masters then accept a corrected definition without `--force`, so a warning about the lock would mislead.
+fn is_waiting_at_gate(app: &app::App) -> bool {
     app.has_failed_gate() || app.awaits_promotion() || app.condition.awaited_app.is_some()
 }
 

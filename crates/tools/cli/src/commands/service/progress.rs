@@ -1,7 +1,13 @@
-//! Progress of a deployment: polling until it ends, with a line on standard error whenever an app advances.
+//! The progress of a deployment. After a `regency service` command has sent its request, the *change*, it *follows* the
+//! deployment: it polls the masters until the deployment ends, and prints a line on standard error whenever an app
+//! advances. The command fails early if the new version of an app cannot start.
 //!
-//! A deployment can stop at a *gate*: a dependency of an app, its `beforeDeploy` job, or its canary. If only the operator
-//! can move it on from there, it is at a *standstill*, and the polling ends too.
+//! A deployment can stop at a *gate*: a dependency of an app, its `beforeDeploy` job, or its canary. If only the
+//! operator can move it on from there, it is at a *standstill*, and the polling ends too.
+//!
+//! The command's *own deployment* is the one that its change has started. The exception is `promote`, which starts
+//! none. Its own deployment is the one that was paused at the canary, and its change is a placeholder that only names
+//! the app.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -37,21 +43,25 @@ pub(super) struct FailingVersion {
     pub(super) member: Option<String>,
 }
 
-/// Waits for `own_deployment`, which `change` has started, and then for earlier deployments of the apps that it names.
-/// If a user applies a file again while its `/web` is still being upgraded, `/web` does not change, but the command
-/// waits for that upgrade too. Returns the gates at which any of these deployments has stopped.
+/// Waits for `own_deployment`, and then for earlier deployments of the apps that `change` names. Returns the gates at
+/// which any of these deployments has stopped.
+///
+/// For example, if a user applies a file again while its `/web` is still being upgraded, `/web` does not change, but
+/// the command waits for that upgrade too.
 pub(super) async fn wait_for_completion(
     api: &MarathonClient,
     change: &DeploymentRequest,
     own_deployment: &DeploymentResult<'_>,
 ) -> anyhow::Result<Standstill> {
     let mut standstill = Standstill::default();
-    // An earlier deployment may fail while another is being followed, and is then no longer listed as running. So the
-    // ids are noted first, and the last loop checks the results of those that were never followed.
-    let earlier_ids = deployments_of_unchanged_apps(api, change, own_deployment).await?;
+    // Remember the earlier deployments on which the unchanged apps rely. Otherwise one that fails while another is
+    // being followed would go unnoticed, because the masters list only running deployments.
+    let ids_running_at_start = deployments_of_unchanged_apps(api, change, own_deployment).await?;
+    // The masters store no deployment for a request that concerns no app or group.
     if api.has_deployment(&own_deployment.deployment_id).await? {
         standstill = follow(api, &own_deployment.deployment_id, change, own_deployment).await?;
     }
+    // Follow the earlier deployments that are still running, one after the other.
     let mut followed = vec![own_deployment.deployment_id.to_string()];
     while let Some(earlier) =
         next_earlier_deployment(api, change, own_deployment, &followed).await?
@@ -61,7 +71,11 @@ pub(super) async fn wait_for_completion(
         standstill.failures.extend(further.failures);
         followed.push(earlier.id.into_owned());
     }
-    for ended_id in earlier_ids.iter().filter(|id| !followed.contains(id)) {
+    // Check the results of the remembered deployments that ended before they could be followed.
+    for ended_id in ids_running_at_start
+        .iter()
+        .filter(|id| !followed.contains(id))
+    {
         ensure_not_abandoned(api, ended_id, own_deployment).await?;
     }
     Ok(standstill)
@@ -159,7 +173,7 @@ async fn read_states(
     })
 }
 
-/// Polls the deployment `id` until it ends or stops at a gate. `own_deployment` is the one that `change` started.
+/// Polls the deployment `id`, which is `own_deployment` or an earlier one, until it ends or is at a standstill.
 async fn follow(
     api: &MarathonClient,
     id: &str,
@@ -183,31 +197,30 @@ async fn follow(
         let states = read_states(api, &deployment.current_actions, with_tasks).await?;
 
         let is_scaled = |app: &App| change.scales_app(&app.id);
-        let is_own = id == own_deployment.deployment_id && !only_waits(change);
-        check_requested_gates(&deployment, &states, change, is_own)?;
+        let is_started_by_change = id == own_deployment.deployment_id && starts_deployment(change);
+        check_requested_gates(&deployment, &states, change, is_started_by_change)?;
         // A standstill must hold in two polls, since an app that has just finished may have unblocked another.
         match states.standstill(&deployment.current_actions, is_scaled) {
             Some(standstill) if was_at_standstill => return Ok(standstill),
             standstill => was_at_standstill = standstill.is_some(),
         }
-        printer.print_step(deployment, &states, own_deployment)?;
+        printer.check_and_print_step(deployment, &states, own_deployment)?;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Whether the command starts no deployment and only waits for running ones, as `promote` does. It then names its app
-/// by a GET request, which is never sent.
-fn only_waits(change: &DeploymentRequest) -> bool {
-    change.method == http::Method::GET
+/// Whether `change` is a real request. The placeholder of `promote` is recognized by its method, GET.
+fn starts_deployment(change: &DeploymentRequest) -> bool {
+    change.method != http::Method::GET
 }
 
-/// Fails if a failed gate holds up an app that the user asked to change. `is_own` says whether `change` started
-/// `deployment`; then all its apps count.
+/// Fails if a failed gate holds up an app that the user asked to change. If `change` started `deployment`, all apps of
+/// the deployment count; otherwise only those that `change` names.
 fn check_requested_gates(
     deployment: &DeploymentStatus<'_>,
     states: &AppStates,
     change: &DeploymentRequest,
-    is_own: bool,
+    is_started_by_change: bool,
 ) -> anyhow::Result<()> {
     for action in &deployment.current_actions {
         let Some(app) = states.apps.get(&*action.app) else {
@@ -217,7 +230,7 @@ fn check_requested_gates(
         let scales_to_zero = app.instances == 0 && action.action == Action::Scale.to_string();
         let scales_serving_version = change.scales_app(&app.id) && app.condition.serving > 0;
         let skips_gate = scales_to_zero || scales_serving_version;
-        let is_requested = is_own || change.covers_app(&app.id);
+        let is_requested = is_started_by_change || change.covers_app(&app.id);
         if is_requested && !skips_gate {
             states.blocking_app(app).check_gate()?;
         }
@@ -235,7 +248,7 @@ struct ProgressPrinter {
 
 impl ProgressPrinter {
     /// Prints the apps of the current step, and stops with an error at the first whose new version cannot start.
-    fn print_step(
+    fn check_and_print_step(
         &mut self,
         deployment: DeploymentStatus<'_>,
         states: &AppStates,

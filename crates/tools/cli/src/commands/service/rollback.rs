@@ -1,7 +1,10 @@
-//! The `regency service rollback` command: the choice of the version that an app returns to.
+//! The `regency service rollback` command: the choice of the request that rolls an app back.
 //!
-//! An app's *rollback version* is the earlier version that the masters recommend. A *gate* is a point at which a rollout
-//! waits: a dependency, the `beforeDeploy` job, or the canary.
+//! There are two ways to roll back. A PUT of an earlier version changes only this app. A DELETE of a running
+//! deployment *undoes* that deployment: all its apps return to the versions that they had just before it.
+//!
+//! An app's *rollback version* is the earlier version that the masters recommend. A *gate* is a point at which a
+//! rollout waits: a dependency, the `beforeDeploy` job, or the canary.
 
 use std::io::Write as _;
 
@@ -25,19 +28,24 @@ pub(super) async fn rollback_request(
     app: &str,
     to: Option<String>,
 ) -> anyhow::Result<DeploymentRequest> {
-    // The id is not read from the app, which is gone while its removal is in progress.
-    let id = format!("/{}", app.trim_matches('/'));
+    // `app` is the id as the user typed it, but deployments list absolute ids, such as `/web`. That form is built
+    // here because the app cannot be fetched while its removal is in progress.
+    let absolute_id = format!("/{}", app.trim_matches('/'));
     let running = api
         .deployments()
         .await?
         .into_iter()
-        .find(|it| it.affected_apps.contains(&id.as_str().into()));
+        .find(|it| it.affected_apps.contains(&absolute_id.as_str().into()));
+    // Without `--to`, a running deployment is what the user wants to take back, so the request may replace it without
+    // `--force`. If there is no deployment either, this command has to guess which version the user wants.
     let is_target_guessed = to.is_none() && running.is_none();
     let replaces_deployment = to.is_none() && running.is_some();
     let version = match (to, running) {
         (Some(version), _) => version,
         (None, Some(running)) => {
-            let Some(version) = version_during_deployment(api, app, &id, &running).await? else {
+            let Some(version) = version_during_deployment(api, app, &absolute_id, &running).await?
+            else {
+                // There is no version for this app alone to return to, so the whole deployment is undone.
                 return Ok(DeploymentRequest::new(
                     Method::DELETE,
                     format!("/v2/deployments/{}", running.id),
@@ -67,10 +75,10 @@ pub(super) async fn rollback_request(
 async fn version_during_deployment(
     api: &MarathonClient,
     app: &str,
-    id: &str,
+    absolute_id: &str,
     running: &DeploymentStatus<'_>,
 ) -> anyhow::Result<Option<String>> {
-    if !stops_app(running, id) {
+    if !removes_app(running, absolute_id) {
         let condition = api.app(app).await?.condition;
         // At a gate only this app returns, and the rest of its deployment goes on.
         if condition.gate.is_some() {
@@ -82,12 +90,13 @@ async fn version_during_deployment(
             return Ok(version);
         }
     }
-    // Undoing the deployment returns to the version just before it, which may be broken too.
+    // While only old instances serve, the rollback version is preferred. Otherwise the caller would undo the
+    // deployment and so return to the version just before it, which may be broken too.
     version_still_serving(api, app, running).await
 }
 
-/// Returns the timestamp of `version`, which is a timestamp or a number such as `v3`. A version that has failed is
-/// refused if the user did not name it.
+/// Prints the version that the app returns to, and returns its timestamp. `version` is a timestamp or a number such
+/// as `v3`. A guessed version is refused if it has failed before.
 async fn resolve_and_announce_version(
     api: &MarathonClient,
     app: &str,
@@ -96,34 +105,39 @@ async fn resolve_and_announce_version(
 ) -> anyhow::Result<String> {
     let history = match api.app(app).await {
         Ok(app) => api.history(&app).await?,
-        // The app may have been removed. Any other cause fails the request too.
+        // The app may have been removed, so the error is ignored. If it has another cause, the rollback request
+        // itself will fail later.
         Err(_) => Vec::new(),
     };
+    let is_number_without_prefix = version.parse::<u32>().is_ok();
     ensure!(
-        version.parse::<u32>().is_err(),
+        !is_number_without_prefix,
         "--to takes a time, or a number such as v{version}; see 'regency service versions {app} --diff'"
     );
     let number = version.strip_prefix('v').and_then(|it| it.parse().ok());
     let target = history
         .iter()
         .find(|it| it.version == version || Some(it.number) == number);
+    // A number can only be resolved through the history. A timestamp that is not listed there is left to the masters.
+    let has_timestamp = target.is_some() || number.is_none();
     ensure!(
-        target.is_some() || number.is_none(),
+        has_timestamp,
         "{app} has no version {version}; see 'regency service versions {app} --diff'"
     );
     let name = target.map_or_else(|| version.clone(), AppVersion::name);
     let has_failed = target.is_some_and(|it| it.outcome == Some(VersionOutcome::Failed));
+    let needs_explicit_choice = is_target_guessed && has_failed;
     ensure!(
-        !(is_target_guessed && has_failed),
+        !needs_explicit_choice,
         "no other version of {app} was stable; to return to {name} anyway, use --to"
     );
     writeln!(std::io::stderr(), "returning to version {name}")?;
     Ok(target.map_or(version, |entry| entry.version.clone()))
 }
 
-fn stops_app(deployment: &DeploymentStatus<'_>, id: &str) -> bool {
+fn removes_app(deployment: &DeploymentStatus<'_>, absolute_id: &str) -> bool {
     let mut actions = deployment.steps.iter().flat_map(|step| &step.actions);
-    actions.any(|action| action.app == id && action.is_stop())
+    actions.any(|action| action.app == absolute_id && action.is_stop())
 }
 
 /// The rollback version of an app that is alone in its deployment, while only old instances serve. Fails if such a

@@ -14,8 +14,8 @@ use super::app::App;
 pub(super) struct Standstill {
     /// The apps that wait for a promotion.
     pub(super) paused: BTreeSet<String>,
-    /// The messages of failed gates. They concern only upgrades that the command did not ask for, since the failure of
-    /// its own ends the command earlier.
+    /// The messages of failed gates. If a gate fails in an upgrade that this command requested, the command exits with
+    /// an error before it looks for a standstill. So these messages are always about other upgrades.
     pub(super) failures: BTreeSet<String>,
 }
 

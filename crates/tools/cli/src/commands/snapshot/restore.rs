@@ -47,7 +47,8 @@ pub(crate) struct Flags {
     json: bool,
 }
 
-/// Restores the snapshot, and returns a summary.
+/// Restores the snapshot, and returns a summary. `file` is `flags.file`, or a temporary copy if that names
+/// standard input or a pipe.
 pub(super) fn run(flags: &Flags, file: &Path) -> anyhow::Result<String> {
     let backup = Backup::read(file)?;
     let request = RestoreRequest {
@@ -65,6 +66,7 @@ pub(super) fn run(flags: &Flags, file: &Path) -> anyhow::Result<String> {
     };
     let restored = restore_snapshot(&request, &RandomIds)?;
     // The owner changes only after a success, because a directory that the restore refuses may be in use.
+    // If changing the owner fails, the error tells the operator that the restore itself has succeeded.
     owner
         .chown_if_root_except(dir, &["lost+found".into()])
         .context("the snapshot was restored")?;

@@ -101,21 +101,23 @@ async fn download(
     let mut advice = "check --masters";
     let mut search = operator.search(RequestKind::Read);
     while let Some(master) = search.next_master().await {
-        let download = |master: String| async move {
+        // This returns two nested results. A failure to create the local file is the outer error, and ends the command.
+        // A failed transfer is the inner error, after which another master may succeed.
+        let fetch_into_new_file = |master: String| async move {
             let mut file = partial_file(dir)?;
-            let fetched = fetch(operator.http(), &master, consistent, &mut file).await;
-            anyhow::Ok((file, fetched))
+            let transfer_result = fetch(operator.http(), &master, consistent, &mut file).await;
+            anyhow::Ok((file, transfer_result))
         };
-        // If this master is slow, `hedge` may also try another. The outer result is that of creating the file, and the
-        // inner one that of the transfer.
+        // If this master is slow, `hedge` also starts a second transfer, so each transfer needs its own file. The last
+        // argument recognizes a successful transfer.
         let hedged = operator
-            .hedge(&master, RequestKind::Read, download, |it| {
+            .hedge(&master, RequestKind::Read, fetch_into_new_file, |it| {
                 matches!(it, Ok((_, Ok(()))))
             })
             .await;
         let master = hedged.master;
-        let (file, fetched) = hedged.result?;
-        let verified = fetched
+        let (file, transfer_result) = hedged.result?;
+        let verified = transfer_result
             .and_then(|()| verify_snapshot(file.path()).context("received a damaged snapshot"));
         match verified {
             Ok(summary) => {

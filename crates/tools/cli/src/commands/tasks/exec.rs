@@ -75,14 +75,22 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
         } else {
             InputMode::Pipe
         };
+        // With a terminal, SIGHUP is handled too. Otherwise it would end this process with the terminal in raw mode.
         let mut hangups = (mode == InputMode::Terminal)
             .then(|| signal(SignalKind::hangup()))
             .transpose()?;
-        // The end of the command returns early. The other branches yield the signal that stopped this process.
+        let remote_command = session::run_in_member(
+            &client,
+            &task.framework_id.value,
+            &task.task_id.value,
+            flags.member,
+            flags.command,
+            mode,
+        );
+        // If the command ends first, its exit status is returned. The code after the `select!` handles signals only.
         let (name, kind) = tokio::select! {
-            // Ending by the signal itself would leave the terminal in raw mode.
             Some(()) = async { hangups.as_mut()?.recv().await } => ("SIGHUP", SignalKind::hangup()),
-            status = session::run_in_member(&client, &task.framework_id.value, &task.task_id.value, flags.member, flags.command, mode) => {
+            status = remote_command => {
                 if matches!(status, Ok(KILLED)) {
                     writeln!(io::stderr(), "regency: the command was killed, as it is when its task ends or runs out of memory")?;
                 }
@@ -103,14 +111,15 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 
 /// The task that the target names. For an app it is a running instance or, with `--member`, also a starting one.
 async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<Task> {
-    let tasks = tasks_matching_name(
+    let lookup = tasks_matching_name(
         client,
         &flags.target,
         flags.framework.as_deref(),
         match_task,
     )
     .await;
-    let selects_no_task = match &tasks {
+    // An app that exists but has no task gets its own message, which takes precedence over the error of the lookup.
+    let selects_no_task = match &lookup {
         Ok(tasks) => tasks.is_empty(),
         // Unless a request failed, the error says that the name has no task, as in "did you mean ...?".
         Err(error) => !error.is::<CallError>(),
@@ -121,7 +130,7 @@ async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<T
     {
         anyhow::bail!(no_instance_message(&flags.target));
     }
-    let tasks = tasks?;
+    let tasks = lookup?;
     let is_instance_of_named_app = |it: &Task| {
         it.is_instance() && match_task(&flags.target, &it.task_id.value) == Some(NameMatch::Name)
     };

@@ -22,6 +22,7 @@ use crate::commands::{ClusterFlags, service};
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of bytes shown of a failed task's stderr.
 const END_BYTES: u64 = 4096;
+/// Maximum number of lines shown of a failed task's stderr.
 const END_LINES: usize = 20;
 
 /// Flags of the command.
@@ -82,15 +83,16 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         return service::logs::show_all(name, output).await;
     }
     let operator = output.masters.client()?.with_all_members().await?;
-    let tasks = tasks_matching_name(
+    // A failure to find one task is reported only at the end, because the name may turn out to be that of an app.
+    let search_result = tasks_matching_name(
         &operator,
         name,
         flags.framework.as_deref(),
         match_task_or_prefix,
     )
     .await;
-    let task = tasks.and_then(|tasks| select_one_task(tasks, name));
-    let may_mean_app = match &task {
+    let task_result = search_result.and_then(|tasks| select_one_task(tasks, name));
+    let may_mean_app = match &task_result {
         Ok(task) => task.is_instance() && output.selects_all_instances(),
         // The request to the masters failed, which is reported below.
         Err(error) if error.is::<CallError>() => false,
@@ -100,7 +102,7 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
     if flags.framework.is_none() && may_mean_app && names_any_app(name, output).await {
         return service::logs::show_all(name, output).await;
     }
-    show_task(&operator, &task?, output).await
+    show_task(&operator, &task_result?, output).await
 }
 
 /// A failed request counts as no app, because masters of the first release have no apps.

@@ -58,6 +58,8 @@ pub(super) async fn tasks_matching_name(
             task.framework_id.value == framework || ids.contains(&task.framework_id.value)
         });
     }
+    // If no task matches, the error suggests an app or job whose name begins with `name`. It is looked up here because
+    // `matching` consumes the list.
     let suggestion = all
         .iter()
         .map(|it| names::task_owner(&it.task_id.value))
@@ -65,7 +67,8 @@ pub(super) async fn tasks_matching_name(
     let tasks = matching(all, name, matcher);
     if let Some(task) = tasks.first() {
         let id = &task.task_id.value;
-        // `NameMatch` is ordered from the closest match to the loosest.
+        // Only the closest kind of match is kept, so the first task stands for all. `NameMatch` is ordered from the
+        // closest kind to the loosest; `Abbreviation` and the kind after it match only the beginning of an id.
         let matches_only_beginning = matcher(name, id) >= Some(NameMatch::Abbreviation);
         if matches_only_beginning {
             // The name of a suspended app, such as `db01`, must not select a task whose UUID begins with it.

@@ -148,7 +148,9 @@ impl SandboxReader {
                 ReadOutcome::NothingNew if had_ended => return Ok(()),
                 ReadOutcome::NothingNew => failing_since = None,
                 ReadOutcome::Denied(denied) => return Err(self.unreadable(denied.to_string())),
-                // While the task runs, failed reads are retried without a limit.
+                // While the task runs, failed reads are retried without a limit. After it has ended, a missing file is
+                // an error once the short `MISSING_TIMEOUT` has passed. Until then, the next arm retries it like any
+                // other failure.
                 ReadOutcome::Missing(reason)
                     if had_ended && has_lasted(failing_since, MISSING_TIMEOUT) =>
                 {
@@ -226,8 +228,11 @@ impl SandboxReader {
         }
     }
 
-    /// The first master that has the file or denies access, with its response; or else a failure, which is `Missing`
-    /// only if all masters say so.
+    /// Sends a GET request to one master after another, until a response is neither a 404 nor a server error. Returns
+    /// that master's address and its response.
+    ///
+    /// If there is no such response, the error is the outcome of the read: `Missing` if all masters responded with 404,
+    /// and otherwise `Failed`.
     async fn get(
         &self,
         url: &str,
