@@ -157,7 +157,8 @@ pub async fn run(
     stop_result?;
     let demo_result = settlement?;
     let was_settlement_interrupted = demo_result.is_none() && !options.no_demo;
-    if was_settlement_interrupted {
+    let has_crashes = monitor.state().crashes > 0;
+    if was_settlement_interrupted && !has_crashes {
         return Ok(Verdict::Clean);
     }
     Ok(report_summary(&monitor, seconds, demo_result))
