@@ -242,7 +242,14 @@ impl Drop for PendingFile {
         index.used_bytes = index.used_bytes.saturating_sub(self.bytes);
         ::metrics::gauge!(metrics::FETCH_CACHE_BYTES).set(index.used_bytes as f64);
         // The key may never be requested again, so its entry must not stay behind.
-        index.entries.remove(&self.key);
+        // But another fetch of the same key may have completed since, and its file has to remain listed.
+        let has_file = index
+            .entries
+            .get(&self.key)
+            .is_some_and(|entry| entry.file.is_some());
+        if !has_file {
+            index.entries.remove(&self.key);
+        }
     }
 }
 
@@ -251,6 +258,17 @@ mod tests {
     use std::io::{Read, Write};
 
     use super::*;
+
+    #[test]
+    fn a_failed_fetch_leaves_the_file_of_another_one_cached() {
+        let folder = tempfile::tempdir().unwrap();
+        let cache = Arc::new(Cache::open(folder.path().join("cache"), 10).unwrap());
+        let (failed, _) = cache.create_pending(key("a")).unwrap();
+        let (completed, _) = cache.create_pending(key("a")).unwrap();
+        completed.commit(None);
+        drop(failed);
+        assert!(cache.find(&key("a")).is_some());
+    }
 
     fn key(uri: &str) -> CacheKey {
         CacheKey {
