@@ -142,20 +142,28 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use tokio::io::AsyncReadExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
 
-    /// Starts a master that counts each POST, and closes the connection without a response.
+    /// Starts a master that responds to probes. It counts each exec request, and closes that connection instead.
     async fn dying_master(n_posts: Arc<AtomicUsize>) -> String {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move {
             while let Ok((mut connection, _)) = listener.accept().await {
-                let mut start = [0; 10];
-                if connection.read_exact(&mut start).await.is_ok() && &start == b"POST /exec" {
-                    n_posts.fetch_add(1, Ordering::SeqCst);
-                }
+                let n_posts = Arc::clone(&n_posts);
+                tokio::spawn(async move {
+                    let mut request = [0; 4096];
+                    let n_bytes = connection.read(&mut request).await?;
+                    if request[..n_bytes].starts_with(b"POST /exec") {
+                        n_posts.fetch_add(1, Ordering::SeqCst);
+                        return Ok(());
+                    }
+                    let response =
+                        b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\n{}";
+                    connection.write_all(response).await
+                });
             }
         });
         address
