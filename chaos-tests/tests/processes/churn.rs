@@ -88,10 +88,9 @@ async fn one_three_five_three_masters_all_replaced_under_writes_lose_nothing() {
 
     // Their ports are reserved only while the cluster runs.
     drop(masters);
-    // Its only master ended, so it takes itself for failed and keeps everything.
-    cluster.interrupt().await;
-    let stderr = cluster.stderr();
-    assert!(stderr.contains("data and logs are kept"), "{stderr}");
+    // The only master of `regency local` was removed and exited with 0, which is no crash.
+    let status = cluster.interrupt().await;
+    assert!(status.success(), "{}", cluster.stderr());
 }
 
 /// Waits until a removed master has exited cleanly on its own.
