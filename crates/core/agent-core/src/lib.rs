@@ -23,7 +23,7 @@
 //!
 //! The crate deliberately knows nothing of protobuf, sockets or processes.
 //!
-//! Reading order: [`launch`], [`executor`], [`check`] and [`update`] (data types), [`durable`] (checkpointed state),
+//! Reading order: [`launch`], [`executor`], [`check`] and [`update`] (data types), `durable` (checkpointed state),
 //! [`message`] (protocol with the master), [`step`] (output), [`machine`] (transitions).
 
 pub mod check;
