@@ -406,7 +406,7 @@ impl TermTask {
         if is_new_stall || target.is_some() {
             tracing::error!(
                 busy_ms = u64::try_from(self.vitals.disk_stall().as_millis()).unwrap_or(u64::MAX),
-                successor = target.map_or(0, |target| target.0),
+                heir = target.map_or(0, |target| target.0),
                 "leader disk stalled; transferring leadership"
             );
         }
@@ -425,7 +425,7 @@ impl TermTask {
         };
         let disk_space = self.peer_statuses.disk_space(self.master.node);
         tracing::warn!(
-            successor = target.0,
+            heir = target.0,
             missing_bytes = disk_space.map_or(0, |disk_space| disk_space.missing_bytes()),
             "leader disk full; transferring leadership"
         );

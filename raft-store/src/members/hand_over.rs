@@ -93,7 +93,7 @@ impl Consensus {
             Ok(target) => target,
             Err(error) => return error,
         };
-        tracing::info!(successor = %target, "leader is being removed; transferring leadership");
+        tracing::info!(heir = %target, "leader is being removed; transferring leadership");
         match self.transfer_leader(target).await {
             Ok(()) | Err(TransferError::NotLeader) => MemberError::NotLeader,
             Err(error) => error.into(),
