@@ -40,10 +40,10 @@ pub(super) fn error_message(body: &[u8]) -> String {
     )
 }
 
-/// Whether a request may have taken effect despite the error `status`, and so must not be repeated. The masters forward
-/// a request that is meant for another cluster (a peer). After a 502, that cluster may have received it.
-fn may_have_written(client: &OperatorClient, kind: RequestKind, status: http::StatusCode) -> bool {
-    kind == RequestKind::Write && client.is_for_peer() && status == http::StatusCode::BAD_GATEWAY
+/// Whether a request may have taken effect despite the error `status`, and so must not be repeated. A 502 means that the
+/// master passed the request on, to an agent or to a peer cluster, which may have received it.
+fn may_have_written(kind: RequestKind, status: http::StatusCode) -> bool {
+    kind == RequestKind::Write && status == http::StatusCode::BAD_GATEWAY
 }
 
 pub(super) struct RecordStream {
@@ -107,7 +107,7 @@ impl RecordStream {
                         "{} ({status})",
                         error_message(&response.collect().await?.to_bytes())
                     );
-                    if status.is_client_error() || may_have_written(client, kind, status) {
+                    if status.is_client_error() || may_have_written(kind, status) {
                         bail!(StreamRefused(reason));
                     }
                     response_error = Some(anyhow!(reason));
@@ -146,8 +146,8 @@ mod tests {
 
     use super::*;
 
-    /// Starts a master that responds to probes. It counts each exec request, and closes that connection instead.
-    async fn dying_master(n_posts: Arc<AtomicUsize>) -> String {
+    /// Starts a master that responds to probes. It counts each exec request, sends `failure` and closes the connection.
+    async fn failing_master(n_posts: Arc<AtomicUsize>, failure: &'static [u8]) -> String {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move {
@@ -158,7 +158,7 @@ mod tests {
                     let n_bytes = connection.read(&mut request).await?;
                     if request[..n_bytes].starts_with(b"POST /exec") {
                         n_posts.fetch_add(1, Ordering::SeqCst);
-                        return Ok(());
+                        return connection.write_all(failure).await;
                     }
                     let response =
                         b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\n{}";
@@ -169,16 +169,28 @@ mod tests {
         address
     }
 
-    #[tokio::test]
-    async fn a_write_whose_connection_is_lost_is_not_sent_again() {
+    /// Sends an exec request to a cluster of two failing masters. Returns the error, and how often the request arrived.
+    async fn failed_exec(failure: &'static [u8]) -> (String, usize) {
         let n_posts = Arc::new(AtomicUsize::new(0));
         let masters = vec![
-            dying_master(Arc::clone(&n_posts)).await,
-            dying_master(Arc::clone(&n_posts)).await,
+            failing_master(Arc::clone(&n_posts), failure).await,
+            failing_master(Arc::clone(&n_posts), failure).await,
         ];
         let client = OperatorClient::new(masters, Default::default());
         let opened = RecordStream::open(&client, RequestKind::Write, "/exec", &Value::Null).await;
-        assert_eq!(opened.err().unwrap().to_string(), UNKNOWN_OUTCOME);
-        assert_eq!(n_posts.load(Ordering::SeqCst), 1);
+        let error = opened.err().unwrap().to_string();
+        (error, n_posts.load(Ordering::SeqCst))
+    }
+
+    #[tokio::test]
+    async fn a_write_whose_connection_is_lost_is_not_sent_again() {
+        assert_eq!(failed_exec(b"").await, (UNKNOWN_OUTCOME.to_owned(), 1));
+    }
+
+    #[tokio::test]
+    async fn a_write_that_may_have_reached_the_agent_is_not_sent_again() {
+        let response = b"HTTP/1.1 502 Bad Gateway\r\ncontent-length: 7\r\n\r\ntimeout";
+        let error = "timeout (502 Bad Gateway)".to_owned();
+        assert_eq!(failed_exec(response).await, (error, 1));
     }
 }
