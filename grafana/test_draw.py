@@ -79,6 +79,12 @@ class Check(unittest.TestCase):
         self.assertEqual(self.check("missing", more=["--strict"], noValue="No things yet").returncode, 1)
         self.assertEqual(self.check("wrong(", noValue="No things yet").returncode, 1)
 
+    def test_a_strict_check_allows_only_the_named_empty_panels(self):
+        flags = ["--strict", "--allow-empty", "No peers"]
+        self.assertEqual(self.check("missing", more=flags, noValue="No peers").returncode, 0)
+        self.assertEqual(self.check("missing", more=flags, noValue="No things yet").returncode, 1)
+        self.assertEqual(self.check("wrong(", more=flags, noValue="No peers").returncode, 1)
+
 
 if __name__ == "__main__":
     unittest.main()

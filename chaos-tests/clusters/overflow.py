@@ -12,6 +12,13 @@ from wait import eventually
 RUNS = "/regency/jobs/work/runs"
 
 
+def peer_gauge(cluster: PeerCluster, name: str, peer: str) -> float:
+    series = f'regency_master_peer_cluster_{name}{{peer="{peer}"}} '
+    response = cluster.client().send("GET", "/metrics")
+    response.expect(200, series)
+    return float(response.text.partition(series)[2].split()[0])
+
+
 class Overflow:
     def __init__(self, east: PeerCluster, west: PeerCluster) -> None:
         self.east = east
@@ -48,6 +55,13 @@ class Overflow:
 
         until(are_full)
 
+    def has_peer_metrics(self) -> None:
+        """The gauges that the dashboards show, while both clusters are full."""
+        assert peer_gauge(self.east, "placed_runs", "west") >= self.west.cpus
+        assert peer_gauge(self.west, "guest_runs", "east") >= self.west.cpus
+        assert peer_gauge(self.east, "silent_seconds", "west") == 0
+        assert peer_gauge(self.east, "open_requests", "west") == 0
+
     def release(self) -> None:
         fcntl.flock(self.latch, fcntl.LOCK_UN)
 
@@ -80,6 +94,7 @@ class Overflow:
 
     def kill_leaders(self, numbers: range) -> None:
         self.fill(numbers)
+        until(self.has_peer_metrics)
         self.fail_over()
 
     def kill_leaders_while_cut(self, numbers: range) -> None:

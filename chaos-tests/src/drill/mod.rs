@@ -152,7 +152,9 @@ impl Drill {
     /// # Errors
     /// When the check cannot be run.
     pub async fn empty_panels(&self) -> anyhow::Result<Option<String>> {
-        self.draw(["--check", "--strict"].map(OsStr::new)).await
+        // The drill has one cluster. `chaos-tests/clusters` checks the metrics of peers.
+        let flags = ["--check", "--strict", "--allow-empty", "No peers"];
+        self.draw(flags.map(OsStr::new)).await
     }
 
     /// Draws each dashboard with the data of this run into `dir`.
