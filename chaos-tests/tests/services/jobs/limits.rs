@@ -65,10 +65,11 @@ async fn a_service_rolls_back_while_the_store_of_jobs_is_full() {
 #[tokio::test]
 #[ignore = "takes minutes; .ci/nightly runs it"]
 async fn a_service_rolls_back_while_ten_thousand_runs_wait() {
-    let waiting = roll_back_beside_a_full_store(&[]).await;
+    let flags = ["--master-flag=--job-store-bytes-max=33554432"];
+    let waiting = roll_back_beside_a_full_store(&flags).await;
     assert!(
         (15_000..17_000).contains(&waiting),
-        "the manual says about 16,000; {waiting} waited"
+        "the manual says about 2 kB for each run; {waiting} fit into 32 MiB"
     );
 }
 
