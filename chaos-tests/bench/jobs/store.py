@@ -18,7 +18,7 @@ from systems import PATIENCE_SECONDS, Shape, System, regency, until
 
 CLIENTS = 32
 JOBS = 1000
-PAIRS = 3
+ROUNDS = 3
 CHANGES_PER_SECOND = 20
 
 
@@ -74,13 +74,25 @@ def submit(system: System, count: int) -> float:
         return count / (time.monotonic() - began)
 
 
+def submission_rate(program: str) -> float:
+    with cluster(program, 3) as system:
+        return submit(system, 5000)
+
+
 def submissions(flags: argparse.Namespace) -> None:
+    if flags.peer:
+        compare_submissions(flags)
+        return
+    for _ in range(ROUNDS):
+        print(f"{submission_rate(flags.program):.0f} submissions a second", flush=True)
+
+
+def compare_submissions(flags: argparse.Namespace) -> None:
     ratios = []
-    for pair in range(PAIRS):
+    for pair in range(ROUNDS):
         rates = {}
         for program in (flags.program, flags.peer) if pair % 2 else (flags.peer, flags.program):
-            with cluster(program, 3) as system:
-                rates[program] = submit(system, 5000)
+            rates[program] = submission_rate(program)
         ratios.append(rates[flags.program] / rates[flags.peer])
         print(f"{rates[flags.program]:.0f} submissions a second, the peer {rates[flags.peer]:.0f}", flush=True)
     print(f"ratio: median {statistics.median(ratios):.1f}, from {min(ratios):.1f} to {max(ratios):.1f}")
@@ -137,8 +149,6 @@ def main() -> None:
     parser.add_argument("--peer", help="another release, for 'submissions'")
     parser.add_argument("--minutes", type=int, default=60, help="the duration of 'heap'")
     flags = parser.parse_args()
-    if flags.benchmark == "submissions" and not flags.peer:
-        parser.error("'submissions' needs --peer")
     benchmarks[flags.benchmark](flags)
 
 
