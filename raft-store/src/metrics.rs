@@ -67,8 +67,8 @@ regency_telemetry::catalogue! {
     COMMIT_SECONDS = "regency_raft_commit_seconds", Histogram, Process;
     /// Entries that one sync made durable.
     APPEND_BATCH_ENTRIES = "regency_raft_append_batch_entries", Histogram, Process;
-    /// Proposals, by outcome: `refused` ones were committed and changed nothing, those with another outcome than that
-    /// and `accepted` were not committed, or nobody knows (`unknown`).
+    /// Proposals, by outcome: `accepted` ones were committed, `refused` ones were committed but changed nothing,
+    /// `unknown` ones may have been committed, and all others were not.
     PROPOSALS = "regency_raft_proposals_total", Counter, Process, [OUTCOME => [
         "accepted", "refused", "not_leader", "unknown", "halted", "too_large", "busy", "no_room", "states_differ",
         "feature_level",
@@ -96,12 +96,12 @@ regency_telemetry::catalogue! {
     SNAPSHOT_SENDING = "regency_raft_snapshot_sending_ratio", Gauge, Process, [PEER];
     /// Part of a snapshot which is received; not a number while none is being received.
     SNAPSHOT_RECEIVING = "regency_raft_snapshot_receiving_ratio", Gauge, Process;
-    /// Campaigns because the leader's sockets broke: `false_alarm` if the leader was alive, `locked` if ignored after
-    /// such an alarm.
+    /// Campaigns because the leader's sockets broke: `false_alarm` if the leader was alive, `locked` if the campaign
+    /// was skipped because of a recent false alarm.
     FAST_ELECTIONS = "regency_raft_fast_elections_total", Counter, Process,
         [OUTCOME => ["elected", "undecided", "false_alarm", "locked"]];
-    /// Silences of the leader that led to a probe: it `responded` to that, or in the following campaign it `returned` or
-    /// was `replaced`.
+    /// Probes of a silent leader: `responded` if it answered the probe, `returned` if it came back during the campaign
+    /// that followed, `replaced` if another master was elected.
     SILENT_LEADERS = "regency_raft_silent_leaders_total", Counter, Process,
         [OUTCOME => ["responded", "returned", "replaced", "undecided"]];
     /// 1 while that member runs with another timing than this master.
@@ -158,9 +158,9 @@ regency_telemetry::catalogue! {
     FEATURE_LEVEL = "regency_raft_feature_level", Gauge, Process;
     /// Highest feature level that this master supports, or is held at.
     FEATURE_LEVEL_MAX = "regency_raft_feature_level_max", Gauge, Process;
-    /// Entries whose effects wait for the leader's duties.
+    /// Applied entries whose effects, such as messages to frameworks and agents, the leader has yet to carry out.
     EFFECT_QUEUE = "regency_raft_effect_queue_length", Gauge, Process;
-    /// Entries whose effects may wait; with more, the duties read the whole state instead.
+    /// Capacity of the effect queue; after an overflow, the leader resends what the state shows as outstanding.
     EFFECT_QUEUE_MAX = "regency_raft_effect_queue_length_max", Gauge, Process;
     /// Times the log was opened again because a write found no room.
     LOG_REOPENED = "regency_raft_log_reopened_total", Counter, Process;

@@ -25,8 +25,9 @@ pub struct RegistryFlags {
     #[arg(long, default_value_t = 102_400, value_name = "N")]
     pub registry_max_agent_count: u32,
 
-    /// Takes over the agents of these clusters when they attach, with their tasks and volumes. For relatives: after a
-    /// second restore, or on the way back to the original cluster.
+    /// Takes over the agents of these clusters when they attach, with their tasks and volumes. Each restore makes a new
+    /// cluster, and agents move automatically only to one that was restored from their own. So a second restore, or a
+    /// return to the original cluster, needs this flag. A refused agent logs the id to give.
     #[arg(long, value_delimiter = ',', value_name = "CLUSTER_ID")]
     pub adopt_agents_of: Vec<ClusterId>,
 

@@ -202,9 +202,8 @@ pub async fn keep_attached(
                 if let Some(delay) = outcome.retry_after {
                     // The leader is overloaded, and has asked the agent to call again later.
                     timeouts.note_deferred(&address, timeout);
-                    // This only logs the failures so far. Otherwise they would not be logged for as long as the leader
-                    // keeps deferring the agent, because the round does not end during that time.
-                    search.end_round(Instant::now());
+                    // Failures are otherwise logged at the end of the round, which the leader may postpone for long.
+                    search.log_failures(Instant::now());
                     tokio::time::sleep(delay / 2 + jitter(delay / 2)).await;
                     let is_driver_running = !events.is_closed();
                     next = is_driver_running.then_some(target);
@@ -218,7 +217,7 @@ pub async fn keep_attached(
                 }
             }
         }
-        search.end_round(Instant::now());
+        search.log_failures(Instant::now());
         backoff.wait().await;
     }
 }

@@ -73,8 +73,8 @@ impl LeaderSearch {
         }
     }
 
-    /// Logs the failures of a round over all masters.
-    pub(super) fn end_round(&mut self, now: Instant) {
+    /// Logs the failures that are due for a warning.
+    pub(super) fn log_failures(&mut self, now: Instant) {
         let elapsed = now.duration_since(self.since);
         for (master, failure) in self.take_due_warnings(now) {
             let reason = failure.reason;

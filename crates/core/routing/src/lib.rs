@@ -1,7 +1,8 @@
-//! The names, VIPs and routes that labels give to apps, and their owners.
+//! The DNS names, virtual IPs (VIPs) and Traefik routes that apps request with labels, and which app gets each.
 //!
-//! [`AppRouting`] is what the labels of one app request. The [`NameRegistry`] holds that of all apps, and grants each
-//! its [`Publication`]. [`traefik_document`] joins the published routes with endpoints. The manual is `docs/workloads/traefik.md`.
+//! [`AppRouting`] is the request of one app. Two apps may request the same name, so the [`NameRegistry`] holds all
+//! requests and decides between them. The part of its request that an app is granted is its [`Publication`].
+//! [`traefik_document`] joins the published routes with endpoints. The manual is `docs/workloads/traefik.md`.
 
 mod app;
 mod claim;

@@ -171,12 +171,12 @@ impl RestoreReview {
                 .unwrap_or(definition.created);
             return last_complete_version > self.version;
         }
-        // The app has no definition. A deletion since the restore is the user's decision. A deletion in the backup may
-        // have been rolled back later, so it stays under review while instances or volumes remain.
+        // The app has no definition. A deletion since the restore is the user's decision. A deletion in the backup is
+        // not trusted, because a user may have undone it in the former cluster after the backup was taken.
         match service.deletion_version() {
             Some(deletion) => {
                 let is_deleted_since_restore = deletion > self.version;
-                is_deleted_since_restore || !service.is_being_removed()
+                is_deleted_since_restore || !service.has_unfinished_deletion()
             }
             // No deletion is recorded either, so the review is needed only while some version of the app is stored.
             None => service.history.is_empty(),
@@ -208,7 +208,7 @@ impl RestoreReview {
 
 impl Service {
     /// Whether a deletion of the app still has instances to kill or volumes to destroy.
-    fn is_being_removed(&self) -> bool {
+    fn has_unfinished_deletion(&self) -> bool {
         self.instances
             .values()
             .any(|it| it.is_active() && self.was_deleted_after_version_of(it))

@@ -1,7 +1,7 @@
 //! The *shape* of a demand: what the next instance of an app needs of an agent, such as resources, ports and volumes.
 //!
-//! A `Demand` is an app's request to launch instances. Its `predecessor` is an instance that must stop before the next
-//! one starts.
+//! A `Demand` is an app's request to launch instances. Its `predecessor` is an instance that must stop before its own
+//! successor starts. It *blocks* the app if there is no other instance to launch meanwhile.
 //!
 //! The planner uses the shape to place the instance, or to explain why it cannot. The parameter `region` is always the
 //! region of the masters, in which instances are placed by default.
@@ -70,8 +70,7 @@ impl Demand {
             owner: self.owner(),
             count: 1,
             restart: RestartNeeds {
-                // The diagnosis counts the room of this instance as free. The predecessor is passed only if it blocks
-                // the app, which means that nothing can be launched before it stops.
+                // The diagnosis counts the predecessor's room as free, which is right only for its own successor.
                 predecessor: self.blocking_predecessor(),
                 ..RestartNeeds::default()
             },
