@@ -18,7 +18,7 @@ use regency_rpc::proto::regency::agent::v1::master_message::Message;
 use regency_rpc::proto::regency::agent::v1::refused::Reason;
 use regency_rpc::{AddressError, AgentChannel, Arrivals};
 use tokio::sync::{mpsc, watch};
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -48,8 +48,7 @@ pub(super) struct AttemptOutcome {
     pub(super) retry_after: Option<Duration>,
     /// The period over which the leader wants its agents to spread their reconnects.
     pub(super) reattach_spread: Duration,
-    /// Why the attempt ended, for the log.
-    pub(super) reason: Option<String>,
+    reason: Option<String>,
     /// The address to try next, from a refusal or from the driver.
     pub(super) redirect: Option<String>,
     /// The hint of another master that ended the attempt.
@@ -57,6 +56,11 @@ pub(super) struct AttemptOutcome {
 }
 
 impl AttemptOutcome {
+    /// Why the attempt ended, for the log.
+    pub(super) fn end_reason(&self) -> &str {
+        self.reason.as_deref().unwrap_or("the stream ended")
+    }
+
     fn note_leave_request(&mut self, leave: Option<LeaveRequest>) {
         if let Some(leave) = leave {
             self.reason = Some(leave.why);
@@ -92,12 +96,13 @@ pub(super) struct AttemptContext<'a> {
     pub(super) address: &'a str,
     pub(super) target: &'a Target,
     /// Tells the leader watches which masters to watch during the attempt.
-    pub(super) scope: &'a watch::Sender<Option<WatchScope>>,
+    pub(super) leader_watches: &'a watch::Sender<Option<WatchScope>>,
     /// The period over which agents spread their reconnects, from the last attachment.
     pub(super) reattach_spread: Duration,
     /// Learns the addresses in this master's pings.
     pub(super) known_masters: &'a mut MasterList,
-    pub(super) channel: Result<AgentChannel, AddressError>,
+    pub(super) stream: StreamNo,
+    pub(super) events: &'a mpsc::Sender<StreamEvent>,
     pub(super) answer_timeout: Duration,
 }
 
@@ -110,15 +115,21 @@ struct Handshake {
     own_cluster: Bytes,
 }
 
+/// A step of the handshake has timed out.
+#[derive(Debug, thiserror::Error)]
+#[error("no answer within {0:?}")]
+struct NoAnswer(Duration);
+
 /// Runs one stream to its end, or until `next_hint` names another leader. Reports its opening and closing as events.
 pub(super) async fn run_attempt(
     context: AttemptContext<'_>,
-    stream: StreamNo,
-    events: &mpsc::Sender<StreamEvent>,
+    channel: Result<AgentChannel, AddressError>,
     leave_requests: &mut mpsc::Receiver<LeaveRequest>,
     search: &mut LeaderSearch,
     next_hint: impl Future<Output = LeaderHint>,
 ) -> AttemptOutcome {
+    let stream = context.stream;
+    let events = context.events;
     let mut outcome = AttemptOutcome::default();
     let (outbound_sender, outbound) = mpsc::channel(OUTBOUND_MAX);
     // On this event the driver queues the agent's first message, before which a master answers nothing.
@@ -131,9 +142,8 @@ pub(super) async fn run_attempt(
     }
     let exchange = exchange_messages(
         context,
-        stream,
+        channel,
         outbound,
-        events,
         leave_requests,
         &mut outcome,
         search,
@@ -163,109 +173,113 @@ pub(super) async fn run_attempt(
 /// either side ends the stream. Records what happened in `outcome`.
 async fn exchange_messages(
     context: AttemptContext<'_>,
-    stream: StreamNo,
-    mut outbound: mpsc::Receiver<rpc::AgentMessage>,
-    events: &mpsc::Sender<StreamEvent>,
+    channel: Result<AgentChannel, AddressError>,
+    outbound: mpsc::Receiver<rpc::AgentMessage>,
     leave_requests: &mut mpsc::Receiver<LeaveRequest>,
     outcome: &mut AttemptOutcome,
     search: &mut LeaderSearch,
 ) -> anyhow::Result<()> {
-    let channel = context.channel?;
-    let leader_watches = context.scope;
+    let channel = channel?;
     // Counts the data that arrives, so that progress is visible before a large message is complete.
     let arrivals = Arrivals::default();
     let mut client = AgentAttachmentClient::new(arrivals.count_responses(channel))
         .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
-    // An address that the agent learnt from masters may belong to another cluster by now.
-    let is_learnt_address = context.target.is_learnt;
-    // The handshake waits three times, and any of these waits may time out. `record_timeout` builds the error and sets
-    // this flag, by which the outcome distinguishes a silent master from other failures.
-    let mut has_timed_out = false;
-    let mut record_timeout = |timeout: Duration| {
-        has_timed_out = true;
-        anyhow!("no answer within {timeout:?}")
-    };
-    let handshake = async {
-        let started_at = tokio::time::Instant::now();
-        let call_deadline = started_at + context.answer_timeout;
-        // First wait: the driver queues the agent's `Attach` request.
-        let mut request = timeout_at(call_deadline, outbound.recv())
-            .await
-            .map_err(|_| record_timeout(context.answer_timeout))?
-            .context("the agent left the stream")?;
-        let mut own_cluster = Bytes::new();
-        // The master answers twice: it accepts the gRPC call, and then decides on the attachment in its first message.
-        let mut decision_timeout = context.answer_timeout;
-        if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
-            attach.own_cluster_only = is_learnt_address;
-            own_cluster = attach.cluster_id.clone();
-            let is_new_agent = attach.agent_id.is_empty();
-            if is_new_agent {
-                decision_timeout = REGISTRATION_TIMEOUT;
-                attach.registration_timeout_ms = REGISTRATION_TIMEOUT.as_millis() as u64;
-            } else {
-                // If this master stays silent, the others can name the leader. New agents do not ask them, since
-                // thousands of new agents would open three streams each.
-                leader_watches.send_replace(Some(WatchScope {
-                    cluster: own_cluster.clone(),
-                    term_min: attach.highest_term,
-                    targets: context.known_masters.other_masters(context.target),
-                    pending_master: Some(context.target.clone()),
-                    reattach_spread: context.reattach_spread,
-                }));
-            }
+    let handshake = tokio::select! {
+        result = shake_hands(&context, &mut client, outbound) => {
+            outcome.timed_out = result.as_ref().is_err_and(|error| error.is::<NoAnswer>());
+            result?
         }
-        let call = client.attach(tokio_stream::once(request).chain(ReceiverStream::new(outbound)));
-        // Second wait: the master accepts the gRPC call.
-        let answer = timeout_at(call_deadline, call)
-            .await
-            .map_err(|_| record_timeout(context.answer_timeout))?
-            .map_err(|status| anyhow!(search::describe_error(&status)))?;
-        // This master is alive, so the watches stop. If it is slow to decide, it is a busy leader.
-        leader_watches.send_replace(None);
-        search::check_grpc(&answer)?;
-        let mut inbound = answer.into_inner();
-        // Third wait: the master confirms or refuses the attachment.
-        let first_message = timeout_at(started_at + decision_timeout, inbound.message())
-            .await
-            .map_err(|_| record_timeout(decision_timeout))?
-            .map_err(|status| anyhow!(search::describe_error(&status)))?;
-        anyhow::Ok(Handshake {
-            inbound,
-            first_message,
-            own_cluster,
-        })
-    };
-
-    // Run the handshake, unless the driver leaves the stream first.
-    let Handshake {
-        mut inbound,
-        first_message,
-        own_cluster,
-    } = tokio::select! {
-        answer = handshake => {
-            outcome.timed_out = has_timed_out;
-            answer?
-        }
-        leave = wait_for_leave(stream, leave_requests) => {
+        leave = wait_for_leave(context.stream, leave_requests) => {
             outcome.note_leave_request(leave);
             return Ok(());
         }
     };
-    if let Some(first) = &first_message {
-        outcome.is_own_cluster = !own_cluster.is_empty() && first.cluster_id == own_cluster;
+    if let Some(first) = &handshake.first_message {
+        outcome.is_own_cluster =
+            !handshake.own_cluster.is_empty() && first.cluster_id == handshake.own_cluster;
         // Masters of earlier releases ignore `own_cluster_only`, so the agent compares the clusters too.
-        if is_learnt_address && !outcome.is_own_cluster {
+        if context.target.is_learnt && !outcome.is_own_cluster {
             bail!(
                 "this master is not of the agent's cluster; to join its cluster, name it in --master"
             );
         }
     }
+    forward_messages(
+        context,
+        handshake,
+        &arrivals,
+        leave_requests,
+        outcome,
+        search,
+    )
+    .await
+}
 
-    // The handshake is over. Pass each message to the driver, beginning with the master's decision.
+/// Sends the `Attach` request that the driver queues. The master answers twice: it accepts the gRPC call, and then
+/// confirms or refuses the attachment in its first message.
+async fn shake_hands(
+    context: &AttemptContext<'_>,
+    client: &mut AgentAttachmentClient<AgentChannel>,
+    mut outbound: mpsc::Receiver<rpc::AgentMessage>,
+) -> anyhow::Result<Handshake> {
+    let started_at = Instant::now();
+    let call_deadline = started_at + context.answer_timeout;
+    let mut request = timeout_at(call_deadline, outbound.recv())
+        .await
+        .map_err(|_| NoAnswer(context.answer_timeout))?
+        .context("the agent left the stream")?;
+    let mut own_cluster = Bytes::new();
+    let mut decision_timeout = context.answer_timeout;
+    if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
+        // An address that the agent learnt from masters may belong to another cluster by now.
+        attach.own_cluster_only = context.target.is_learnt;
+        own_cluster = attach.cluster_id.clone();
+        let is_new_agent = attach.agent_id.is_empty();
+        if is_new_agent {
+            decision_timeout = REGISTRATION_TIMEOUT;
+            attach.registration_timeout_ms = REGISTRATION_TIMEOUT.as_millis() as u64;
+        } else {
+            // New agents open no watches, since thousands of them would open three streams each.
+            watch_for_current_leader(context, attach);
+        }
+    }
+
+    let call = client.attach(tokio_stream::once(request).chain(ReceiverStream::new(outbound)));
+    let answer = timeout_at(call_deadline, call)
+        .await
+        .map_err(|_| NoAnswer(context.answer_timeout))?
+        .map_err(|status| anyhow!(search::describe_error(&status)))?;
+    // This master is alive, so the watches stop. If it is slow to decide, it is a busy leader.
+    context.leader_watches.send_replace(None);
+    search::check_grpc(&answer)?;
+
+    let mut inbound = answer.into_inner();
+    let first_message = timeout_at(started_at + decision_timeout, inbound.message())
+        .await
+        .map_err(|_| NoAnswer(decision_timeout))?
+        .map_err(|status| anyhow!(search::describe_error(&status)))?;
+    Ok(Handshake {
+        inbound,
+        first_message,
+        own_cluster,
+    })
+}
+
+/// Passes each message to the driver, beginning with the master's decision, until either side ends the stream.
+async fn forward_messages(
+    context: AttemptContext<'_>,
+    handshake: Handshake,
+    arrivals: &Arrivals,
+    leave_requests: &mut mpsc::Receiver<LeaveRequest>,
+    outcome: &mut AttemptOutcome,
+    search: &mut LeaderSearch,
+) -> anyhow::Result<()> {
+    let stream = context.stream;
+    let events = context.events;
+    let mut inbound = handshake.inbound;
     let mut transfer = TransferMonitor::default();
-    let mut next_message = first_message;
+    let mut next_message = handshake.first_message;
     while let Some(envelope) = next_message {
         if let Some(Message::Ping(ping)) = &envelope.message {
             context.known_masters.learn_members(&ping.member_addresses);
@@ -273,16 +287,10 @@ async fn exchange_messages(
         let is_attached = matches!(envelope.message, Some(Message::Attached(_)));
         if let Some(message) = &envelope.message {
             outcome.note_message(message);
-            transfer.note_message(message, tokio::time::Instant::now());
+            transfer.note_message(message, Instant::now());
         }
         if changes_watches(&envelope) {
-            let other_masters = context.known_masters.other_masters(context.target);
-            watch_for_next_leader(
-                leader_watches,
-                &envelope,
-                other_masters,
-                outcome.reattach_spread,
-            );
+            watch_for_next_leader(&context, &envelope, outcome.reattach_spread);
         }
         if events
             .send(StreamEvent::Received(stream, envelope))
@@ -297,7 +305,7 @@ async fn exchange_messages(
         }
         // While a large message arrives, the driver must know that the master is not silent.
         let mut report_progress = || {
-            if transfer.take_due_report(tokio::time::Instant::now()) {
+            if transfer.take_due_report(Instant::now()) {
                 // A driver whose queue is full has messages of this stream to read.
                 let _ = events.try_send(StreamEvent::Receiving(stream));
             }
@@ -320,23 +328,33 @@ async fn exchange_messages(
     Ok(())
 }
 
+/// Lets the other masters name the leader, in case the called one stays silent.
+fn watch_for_current_leader(context: &AttemptContext<'_>, attach: &rpc::Attach) {
+    context.leader_watches.send_replace(Some(WatchScope {
+        cluster: attach.cluster_id.clone(),
+        term_min: attach.highest_term,
+        targets: context.known_masters.other_masters(context.target),
+        pending_master: Some(context.target.clone()),
+        reattach_spread: context.reattach_spread,
+    }));
+}
+
 /// Makes the leader watches wait for a leader of a later term than that of `leader_message`.
 fn watch_for_next_leader(
-    watches: &watch::Sender<Option<WatchScope>>,
+    context: &AttemptContext<'_>,
     leader_message: &rpc::MasterMessage,
-    other_masters: Vec<Target>,
     reattach_spread: Duration,
 ) {
     let scope = Some(WatchScope {
         // A copy, which does not keep the buffer of the stream.
         cluster: Bytes::copy_from_slice(&leader_message.cluster_id),
         term_min: leader_message.term.saturating_add(1),
-        targets: other_masters,
+        targets: context.known_masters.other_masters(context.target),
         pending_master: None,
         reattach_spread,
     });
-    if *watches.borrow() != scope {
-        watches.send_replace(scope);
+    if *context.leader_watches.borrow() != scope {
+        context.leader_watches.send_replace(scope);
     }
 }
 

@@ -36,7 +36,7 @@ use regency_runtime::backoff::jitter;
 use regency_tls::Connector;
 use tokio::sync::{mpsc, watch};
 
-use attempt::{AttemptContext, run_attempt};
+use attempt::{AttemptContext, AttemptOutcome, run_attempt};
 use leader_watch::LeaderHint;
 pub use masters::MasterList;
 use masters::Target;
@@ -91,19 +91,8 @@ pub fn dial(
 
 /// Maintains a stream to the leader until the receiver of `events` is dropped. A new agent is one without an id.
 /// `dial` makes the channels of attachments, and `dial_watch` those of leader watches.
-///
-/// The outer loop runs rounds, with a growing pause between them. The middle loop takes each master of a round. The
-/// inner loop makes one attempt in each pass, and repeats if the outcome names a master to try next:
-///
-/// | outcome of the attempt | next step |
-/// |---|---|
-/// | attached, until a hint named a new leader | try that leader immediately, and then all masters |
-/// | attached, until the stream ended without a hint | pause within the reattach spread, and begin a new round |
-/// | the leader is overloaded | wait, and try the same master again |
-/// | a hint or a redirect names another master | try that master |
-/// | any other failure | go on with the round |
 pub async fn keep_attached(
-    mut masters: MasterList,
+    masters: MasterList,
     dial: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
     dial_watch: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
     backoff_max: Duration,
@@ -111,135 +100,185 @@ pub async fn keep_attached(
     events: mpsc::Sender<StreamEvent>,
     mut leave_requests: mpsc::Receiver<LeaveRequest>,
 ) {
-    let mut backoff = Backoff::new(BACKOFF_FIRST, backoff_max);
-    let mut last_stream = StreamNo(0);
-    let mut search = LeaderSearch::begin(Instant::now());
-    let mut timeouts = AnswerTimeouts::at_start(is_new_agent);
-    // The last hint that ended a stream.
-    let mut last_hint: Option<LeaderHint> = None;
-    // The spread that the leader of the last attachment announced.
-    let mut reattach_spread = Duration::ZERO;
+    let mut rounds = Rounds::new(masters, backoff_max, is_new_agent);
+    let mut stream = StreamNo(0);
     while !events.is_closed() {
-        let mut round = masters.targets_for_round();
-        if round.is_empty() {
+        rounds.begin_round();
+        if rounds.rest_of_round.is_empty() {
             return;
         }
-        'round: while let Some(target) = round.pop_front() {
-            if target.needs_lookup() {
-                resolve_host_name(&target, &mut masters, &mut round, &mut search).await;
-                continue;
+        while let Some(target) = rounds.next_target().await {
+            let address = target.to_string();
+            stream = StreamNo(stream.0 + 1);
+            let answer_timeout = rounds.timeouts.take_for_attempt(&address);
+            let (leader_watches, watch_scopes) = watch::channel(None);
+            // This future owns the watches. It outlives the random pause in `after_detachment`, so that the agents of a
+            // killed leader do not all close their watches together.
+            let mut next_hint = Box::pin(leader_watch::next_hint(
+                &dial_watch,
+                watch_scopes,
+                rounds.last_hint.clone(),
+            ));
+            let context = AttemptContext {
+                address: &address,
+                target: &target,
+                leader_watches: &leader_watches,
+                reattach_spread: rounds.reattach_spread,
+                known_masters: &mut rounds.masters,
+                stream,
+                events: &events,
+                answer_timeout,
+            };
+            let channel = dial(&target.address, target.socket);
+            let attempt = run_attempt(
+                context,
+                channel,
+                &mut leave_requests,
+                &mut rounds.search,
+                &mut next_hint,
+            );
+            let outcome = attempt.await;
+            if let Some(hint) = &outcome.new_leader_hint {
+                rounds.follow_hint(hint);
             }
-            // Try this master, and then each one that a redirect or a hint names, before the round goes on.
-            let mut next = Some(target);
-            let mut n_redirects = 0;
-            while let Some(target) = next.take() {
-                let address = target.to_string();
-                last_stream = StreamNo(last_stream.0 + 1);
-                let timeout = timeouts.take_for_attempt(&address);
-                // On this channel the attempt tells the leader watches which masters to watch.
-                let (watch_scope_sender, watch_scope_receiver) = watch::channel(None);
-                // This future owns the watches. It lives until after the random pause below, so that the agents of a
-                // killed leader do not all close their watches together.
-                let mut next_hint = Box::pin(leader_watch::next_hint(
-                    &dial_watch,
-                    watch_scope_receiver,
-                    last_hint.clone(),
-                ));
-                let context = AttemptContext {
-                    address: &address,
-                    target: &target,
-                    scope: &watch_scope_sender,
-                    reattach_spread,
-                    known_masters: &mut masters,
-                    channel: dial(&target.address, target.socket),
-                    answer_timeout: timeout,
-                };
-                let attempt = run_attempt(
-                    context,
-                    last_stream,
-                    &events,
-                    &mut leave_requests,
-                    &mut search,
-                    &mut next_hint,
-                );
-                let outcome = attempt.await;
-                let reason = outcome
-                    .reason
-                    .unwrap_or_else(|| "the stream ended".to_owned());
-                let has_hint = outcome.new_leader_hint.is_some();
-                if let Some(successor) = outcome.new_leader_hint {
-                    next = Some(successor.target.clone());
-                    // Following this hint is the first redirect of a new series.
-                    n_redirects = 1;
-                    last_hint = Some(successor);
-                }
-                if outcome.was_attached {
-                    tracing::info!(master = address, why = reason, "detached");
-                    search = search.restart(Instant::now());
-                    timeouts = AnswerTimeouts::after_attachment(outcome.reattach_spread);
-                    masters.note_lost_leader(target);
-                    reattach_spread = outcome.reattach_spread;
-                    if has_hint {
-                        // No pause here: the master that sent the hint has already delayed it to spread the reconnects.
-                        backoff.reset();
-                        round = masters.targets_for_round();
-                        // `next` already holds the new leader, so it is tried before the refilled round.
-                        continue;
-                    }
-                    tokio::time::sleep(jitter(reattach_spread)).await;
-                    backoff.reset();
-                    break 'round;
-                }
-                // The attempt ended before the agent was attached.
-                let is_follower = outcome.is_follower;
-                search.record_failure(
-                    &address,
-                    AttachFailure {
-                        reason,
-                        is_follower,
-                    },
-                );
-                if let Some(delay) = outcome.retry_after {
-                    // The leader is overloaded, and has asked the agent to call again later.
-                    timeouts.note_deferred(&address, timeout);
-                    // Failures are otherwise logged at the end of the round, which the leader may postpone for long.
-                    search.log_failures(Instant::now());
-                    tokio::time::sleep(delay / 2 + jitter(delay / 2)).await;
-                    let is_driver_running = !events.is_closed();
-                    next = is_driver_running.then_some(target);
-                } else if outcome.timed_out {
-                    timeouts.note_unanswered(&address, timeout);
-                } else if !has_hint && n_redirects < REDIRECTS_MAX {
-                    next = outcome
-                        .redirect
-                        .map(|redirect| Target::new(&redirect, outcome.is_own_cluster));
-                    n_redirects += 1;
-                }
+            if outcome.was_attached {
+                rounds.after_detachment(target, outcome).await;
+            } else {
+                rounds
+                    .after_failure(target, outcome, answer_timeout, &events)
+                    .await;
             }
         }
-        search.log_failures(Instant::now());
-        backoff.wait().await;
+        rounds.search.log_failures(Instant::now());
+        rounds.backoff.wait().await;
     }
 }
 
-/// Puts the addresses of a host name at the front of `round`, or records why the lookup failed.
-async fn resolve_host_name(
-    target: &Target,
-    masters: &mut MasterList,
-    round: &mut VecDeque<Target>,
-    search: &mut LeaderSearch,
-) {
-    match target.lookup().await {
-        Ok(sockets) => masters.expand_host_name(target, &sockets, round),
-        Err(error) => {
-            let reason = format!("cannot resolve the name: {error}");
-            search.record_failure(
-                &target.address,
-                AttachFailure {
-                    reason,
+/// The choice of the master to try next, and of the pause before it.
+struct Rounds {
+    masters: MasterList,
+    rest_of_round: VecDeque<Target>,
+    /// The master to try before the round goes on.
+    priority_target: Option<Target>,
+    /// The length of the current series of redirects.
+    n_redirects: usize,
+    /// The pause between two rounds.
+    backoff: Backoff,
+    search: LeaderSearch,
+    timeouts: AnswerTimeouts,
+    /// The last hint that ended a stream.
+    last_hint: Option<LeaderHint>,
+    /// The spread that the leader of the last attachment announced.
+    reattach_spread: Duration,
+}
+
+impl Rounds {
+    fn new(masters: MasterList, backoff_max: Duration, is_new_agent: bool) -> Self {
+        Self {
+            masters,
+            rest_of_round: VecDeque::new(),
+            priority_target: None,
+            n_redirects: 0,
+            backoff: Backoff::new(BACKOFF_FIRST, backoff_max),
+            search: LeaderSearch::begin(Instant::now()),
+            timeouts: AnswerTimeouts::at_start(is_new_agent),
+            last_hint: None,
+            reattach_spread: Duration::ZERO,
+        }
+    }
+
+    fn begin_round(&mut self) {
+        self.rest_of_round = self.masters.targets_for_round();
+    }
+
+    /// Returns `None` at the end of the round.
+    async fn next_target(&mut self) -> Option<Target> {
+        if let Some(target) = self.priority_target.take() {
+            return Some(target);
+        }
+        self.n_redirects = 0;
+        loop {
+            let target = self.rest_of_round.pop_front()?;
+            if !target.needs_lookup() {
+                return Some(target);
+            }
+            self.resolve_host_name(&target).await;
+        }
+    }
+
+    /// Puts the addresses of a host name at the front of the round, or records why the lookup failed.
+    async fn resolve_host_name(&mut self, target: &Target) {
+        match target.lookup().await {
+            Ok(sockets) => self
+                .masters
+                .expand_host_name(target, &sockets, &mut self.rest_of_round),
+            Err(error) => {
+                let failure = AttachFailure {
+                    reason: format!("cannot resolve the name: {error}"),
                     is_follower: false,
-                },
-            );
+                };
+                self.search.record_failure(&target.address, failure);
+            }
+        }
+    }
+
+    /// Makes the hinted leader the next target, as the first redirect of a new series.
+    fn follow_hint(&mut self, hint: &LeaderHint) {
+        self.priority_target = Some(hint.target.clone());
+        self.n_redirects = 1;
+        self.last_hint = Some(hint.clone());
+    }
+
+    /// Starts over after the stream to `leader` has ended.
+    async fn after_detachment(&mut self, leader: Target, outcome: AttemptOutcome) {
+        let address = leader.to_string();
+        tracing::info!(master = address, why = outcome.end_reason(), "detached");
+        let now = Instant::now();
+        let ended_search = std::mem::replace(&mut self.search, LeaderSearch::begin(now));
+        self.search = ended_search.restart(now);
+        self.timeouts = AnswerTimeouts::after_attachment(outcome.reattach_spread);
+        self.masters.note_lost_leader(leader);
+        self.reattach_spread = outcome.reattach_spread;
+        if outcome.new_leader_hint.is_some() {
+            // No pause here: the master that sent the hint has already delayed it to spread the reconnects.
+            self.backoff.reset();
+            self.begin_round();
+        } else {
+            tokio::time::sleep(jitter(self.reattach_spread)).await;
+            self.backoff.reset();
+            self.rest_of_round.clear();
+        }
+    }
+
+    /// Handles an attempt that ended before the agent was attached.
+    async fn after_failure(
+        &mut self,
+        target: Target,
+        outcome: AttemptOutcome,
+        answer_timeout: Duration,
+        events: &mpsc::Sender<StreamEvent>,
+    ) {
+        let address = target.to_string();
+        let failure = AttachFailure {
+            reason: outcome.end_reason().to_owned(),
+            is_follower: outcome.is_follower,
+        };
+        self.search.record_failure(&address, failure);
+        if let Some(delay) = outcome.retry_after {
+            // The leader is overloaded, and has asked the agent to call again later.
+            self.timeouts.note_deferred(&address, answer_timeout);
+            // Failures are otherwise logged at the end of the round, which the leader may postpone for long.
+            self.search.log_failures(Instant::now());
+            tokio::time::sleep(delay / 2 + jitter(delay / 2)).await;
+            let is_driver_running = !events.is_closed();
+            self.priority_target = is_driver_running.then_some(target);
+        } else if outcome.timed_out {
+            self.timeouts.note_unanswered(&address, answer_timeout);
+        } else if outcome.new_leader_hint.is_none() && self.n_redirects < REDIRECTS_MAX {
+            self.priority_target = outcome
+                .redirect
+                .map(|redirect| Target::new(&redirect, outcome.is_own_cluster));
+            self.n_redirects += 1;
         }
     }
 }
