@@ -36,12 +36,6 @@ struct CertificateRefused {
     message: String,
 }
 
-/// Guesses a master's HTTP address from its address for agents.
-fn with_default_http_port(master: &str) -> String {
-    let host = master.rsplit_once(':').map_or(master, |(host, _)| host);
-    format!("{host}:{DEFAULT_HTTP_PORT}")
-}
-
 /// The files and addresses that the agent needs to request certificates from the masters.
 #[derive(Debug)]
 pub(crate) struct Enrollment {
@@ -63,7 +57,7 @@ impl Enrollment {
     ///
     /// Returns `None` if neither joining nor renewal is enabled.
     pub(crate) async fn start(flags: &mut AgentFlags) -> anyhow::Result<Option<Self>> {
-        let security = &mut flags.security;
+        let security = &flags.security;
         if security.join_token_file.is_none() && !security.renew_certificate {
             return Ok(None);
         }
@@ -73,15 +67,13 @@ impl Enrollment {
         // An agent without a token cannot join, so the file at `--tls-cert` must have come from the operator.
         let operator_supplied_certificate =
             !uses_default_cert_file && security.join_token_file.is_none();
-        let mut hosts = Vec::new();
-        if !operator_supplied_certificate {
-            let name = text::non_blank(flags.hostname.as_deref()).map(str::to_owned);
-            hosts.extend(name.or_else(|| sysinfo::System::host_name().ok()));
-            let ip = flags.advertise_ip.unwrap_or(flags.ip);
-            if !ip.is_unspecified() {
-                hosts.push(ip.to_string());
-            }
-        }
+        let hosts = if operator_supplied_certificate {
+            Vec::new()
+        } else {
+            own_hosts(flags)
+        };
+        let masters = master_http_addresses(flags);
+        let security = &mut flags.security;
         let default_key_file = default_cert_file.with_extension("key");
         let key = security.tls.tls_key.get_or_insert(default_key_file);
         let cert = security.tls.tls_cert.get_or_insert(default_cert_file);
@@ -96,15 +88,7 @@ impl Enrollment {
                 "an agent must verify the masters that sign its certificate; add --tls-ca",
             )?,
             token_file: security.join_token_file.clone(),
-            masters: if security.master_http.is_empty() {
-                flags
-                    .master
-                    .iter()
-                    .map(|master| with_default_http_port(master))
-                    .collect()
-            } else {
-                security.master_http.clone()
-            },
+            masters,
         };
         enrollment.obtain_certificate_if_needed().await?;
         Ok(Some(enrollment))
@@ -295,4 +279,32 @@ impl Enrollment {
             failures.join("; ")
         )
     }
+}
+
+/// The agent's host name and IP address, as far as they are known.
+fn own_hosts(flags: &AgentFlags) -> Vec<String> {
+    let name = text::non_blank(flags.hostname.as_deref()).map(str::to_owned);
+    let mut hosts = Vec::from_iter(name.or_else(|| sysinfo::System::host_name().ok()));
+    let ip = flags.advertise_ip.unwrap_or(flags.ip);
+    if !ip.is_unspecified() {
+        hosts.push(ip.to_string());
+    }
+    hosts
+}
+
+fn master_http_addresses(flags: &AgentFlags) -> Vec<String> {
+    if !flags.security.master_http.is_empty() {
+        return flags.security.master_http.clone();
+    }
+    flags
+        .master
+        .iter()
+        .map(|master| with_default_http_port(master))
+        .collect()
+}
+
+/// Guesses a master's HTTP address from its address for agents.
+fn with_default_http_port(master: &str) -> String {
+    let host = master.rsplit_once(':').map_or(master, |(host, _)| host);
+    format!("{host}:{DEFAULT_HTTP_PORT}")
 }

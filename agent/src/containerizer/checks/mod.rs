@@ -32,6 +32,7 @@ use crate::containerizer::docker;
 use crate::containerizer::launcher::{LaunchContext, ShimFolder};
 use crate::containerizer::tasks::{TaskEvent, check_spec};
 use crate::metrics;
+use crate::shim::docker::spec::DockerSpec;
 use crate::shim::protocol::spec::CommandSpec;
 use crate::store::work_dir::container_name;
 
@@ -147,7 +148,11 @@ impl Checks {
             let clients = self.clients.clone();
             let target = target.clone();
             set.spawn(async move {
-                run_check_loop(context, clients, target, plan, kind, age, events).await;
+                tokio::time::sleep(plan.delay.saturating_sub(age)).await;
+                let check = PreparedCheck::prepare(context, clients, target, plan, kind).await;
+                if let Some(check) = check {
+                    check.run(&events).await;
+                }
             });
         }
         self.loops_by_launch.insert(id, set);
@@ -159,92 +164,125 @@ impl Checks {
     }
 }
 
-/// Runs one check of a task that has already run for `age`.
-///
-/// It waits for the rest of the initial delay, and prepares the command and the network route once. Then it probes and
-/// reports periodically, until the future is dropped or the receiver of `events` is gone.
-async fn run_check_loop(
-    context: Arc<LaunchContext>,
-    clients: HttpClients,
-    target: CheckedTask,
+/// One check of a task, with the command and the network route that all its probes use.
+struct PreparedCheck {
+    route: ProbeRoute,
+    command_spec: Option<CommandSpec>,
+    /// Set only for a command check of a task that runs in Docker.
+    docker_spec: Option<DockerSpec>,
+    /// See [`process_mark`].
+    mark: String,
+    id: LaunchId,
+    container: ContainerId,
     plan: CheckPlan,
     kind: CheckKind,
-    age: Duration,
-    events: mpsc::Sender<TaskEvent>,
-) {
-    let id = target.launch.id.clone();
-    let container: ContainerId = target.launch.container;
-    tokio::time::sleep(plan.delay.saturating_sub(age)).await;
-    let health = Arc::clone(&target.health);
-    let explains_failures = target.explains_failures;
-    let mark = process_mark(kind, container);
-    let command_spec = match &plan.probe {
-        Probe::Command(command) => {
-            match build_command_spec(&context, target, command, &mark).await {
-                Ok(spec) => Some(spec),
-                Err(error) => {
-                    tracing::warn!(launch = %id, error = format!("{error:#}"), "cannot run check");
-                    // The loop still runs. Without a command every probe ends in an error, which a health check reports
-                    // as a failure.
-                    None
+    health: Arc<CombinedHealth>,
+    explains_failures: bool,
+    context: Arc<LaunchContext>,
+}
+
+impl PreparedCheck {
+    /// Returns `None` if there is no route to the container.
+    async fn prepare(
+        context: Arc<LaunchContext>,
+        clients: HttpClients,
+        target: CheckedTask,
+        plan: CheckPlan,
+        kind: CheckKind,
+    ) -> Option<Self> {
+        let id = target.launch.id.clone();
+        let container: ContainerId = target.launch.container;
+        let health = Arc::clone(&target.health);
+        let explains_failures = target.explains_failures;
+        let mark = process_mark(kind, container);
+        let command_spec = match &plan.probe {
+            Probe::Command(command) => {
+                match build_command_spec(&context, target, command, &mark).await {
+                    Ok(spec) => Some(spec),
+                    Err(error) => {
+                        tracing::warn!(launch = %id, error = format!("{error:#}"), "cannot run check");
+                        // Every probe then ends in an error, which a health check reports as a failure.
+                        None
+                    }
                 }
             }
-        }
-        Probe::Http(_) | Probe::Tcp(_) => None,
-    };
-    // Set only for a command check of a task that runs in Docker.
-    let docker_spec = match command_spec {
-        Some(_) => docker::read_spec(&ShimFolder::for_task(&context, container)).await,
-        None => None,
-    };
-    let network = ContainerNetwork::for_container(&context, container).await;
-    let route = match ProbeRoute::new(clients, network, &plan) {
-        Ok(route) => route,
-        Err(error) => {
-            let error = format!("{error:#}");
-            return tracing::warn!(launch = %id, error, "cannot check a container");
-        }
-    };
-
-    loop {
-        let probing = probe::probe(
-            &plan.probe,
-            &route,
-            &context,
+            Probe::Http(_) | Probe::Tcp(_) => None,
+        };
+        let docker_spec = match command_spec {
+            Some(_) => docker::read_spec(&ShimFolder::for_task(&context, container)).await,
+            None => None,
+        };
+        let network = ContainerNetwork::for_container(&context, container).await;
+        let route = match ProbeRoute::new(clients, network, &plan) {
+            Ok(route) => route,
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::warn!(launch = %id, error, "cannot check a container");
+                return None;
+            }
+        };
+        Some(Self {
+            route,
+            command_spec,
+            docker_spec,
+            mark,
+            id,
             container,
-            command_spec.as_ref(),
+            plan,
+            kind,
+            health,
+            explains_failures,
+            context,
+        })
+    }
+
+    /// Probes and reports periodically, until the future is dropped or the receiver of `events` is gone.
+    async fn run(&self, events: &mpsc::Sender<TaskEvent>) {
+        loop {
+            if let Some(input) = self.probe_once().await
+                && events.send(TaskEvent::Input(input)).await.is_err()
+            {
+                return;
+            }
+            tokio::time::sleep(self.plan.interval).await;
+        }
+    }
+
+    /// Returns the input for the state machine; `None` if there is nothing to report.
+    async fn probe_once(&self) -> Option<Input> {
+        let id = &self.id;
+        let probing = probe::probe(
+            &self.plan.probe,
+            &self.route,
+            &self.context,
+            self.container,
+            self.command_spec.as_ref(),
         );
-        let (probe_result, explanation) = await_probe(probing, plan.timeout, &id).await;
+        let (probe_result, explanation) = await_probe(probing, self.plan.timeout, id).await;
         let has_passed = probe_result.is_some_and(ProbeResult::is_healthy);
         // In Docker the command runs through `docker exec`, which also fails when the daemon is down. A failure
         // therefore counts only if Docker confirms that the container is running.
-        if !has_passed && let Some(docker) = &docker_spec {
+        if !has_passed && let Some(docker) = &self.docker_spec {
             let is_container_running = docker::checks::is_container_running(docker).await;
             // A command that timed out may still run in the container.
             if probe_result.is_none() {
-                docker::checks::kill(docker, &mark).await;
+                docker::checks::kill(docker, &self.mark).await;
             }
             if !is_container_running {
                 tracing::info!(launch = %id, "check ignored: Docker does not answer, or the container has ended");
-                count_probe(kind, None);
-                tokio::time::sleep(plan.interval).await;
-                continue;
+                count_probe(self.kind, None);
+                return None;
             }
         }
-        count_probe(kind, probe_result);
-        if let Some(check_result) = result_to_report(kind, probe_result, &health) {
-            let input = match check_result {
-                CheckResult::Health(false) if explains_failures => Input::HealthCheckFailed(
-                    id.clone(),
-                    format!("{}{explanation:.200}", CheckOptions::FAILURE_PREFIX),
-                ),
-                _ => Input::CheckCompleted(id.clone(), check_result),
-            };
-            if events.send(TaskEvent::Input(input)).await.is_err() {
-                return;
-            }
-        }
-        tokio::time::sleep(plan.interval).await;
+        count_probe(self.kind, probe_result);
+        let check_result = result_to_report(self.kind, probe_result, &self.health)?;
+        Some(match check_result {
+            CheckResult::Health(false) if self.explains_failures => Input::HealthCheckFailed(
+                id.clone(),
+                format!("{}{explanation:.200}", CheckOptions::FAILURE_PREFIX),
+            ),
+            _ => Input::CheckCompleted(id.clone(), check_result),
+        })
     }
 }
 

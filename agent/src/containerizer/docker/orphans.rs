@@ -63,25 +63,35 @@ pub(super) async fn remove_predecessors(
         }
         let others: Vec<&String> = ids_at_location.difference(&own_ids).collect();
         for container in inspect_all(client, &others).await? {
-            let is_in_other_network = match (&network, container.labels.get(NETWORK)) {
-                (Some(own_network), Some(other_network)) => own_network != other_network,
-                _ => false,
-            };
             // The epoch is checked again, because `own_ids` lacks any container that was created after that listing.
-            let is_of_predecessor =
-                container.labels.get(EPOCH) != Some(&epoch) && !is_in_other_network;
-            if !is_of_predecessor {
-                continue;
-            }
-            if let Err(error) = remove(client, &container.id).await {
-                if container.phase == inspect::Phase::Running {
-                    return Err(error);
-                }
-                tracing::warn!(container = container.id, %error, "cannot remove Docker container");
+            let is_own = container.labels.get(EPOCH) == Some(&epoch);
+            if !is_own && !is_in_other_network(&container, network.as_deref()) {
+                remove_predecessor(client, &container).await?;
             }
         }
     }
     Ok(())
+}
+
+fn is_in_other_network(container: &InspectedContainer, own_network: Option<&str>) -> bool {
+    match (own_network, container.labels.get(NETWORK)) {
+        (Some(own_network), Some(network)) => own_network != network.as_str(),
+        _ => false,
+    }
+}
+
+/// Fails only if a running container remains.
+async fn remove_predecessor(
+    client: &DockerClient,
+    container: &InspectedContainer,
+) -> Result<(), CallError> {
+    match remove(client, &container.id).await {
+        Err(error) if container.phase != inspect::Phase::Running => {
+            tracing::warn!(container = container.id, %error, "cannot remove Docker container");
+            Ok(())
+        }
+        result => result,
+    }
 }
 
 impl OrphanCollector {
@@ -98,12 +108,8 @@ impl OrphanCollector {
         let client = &docker.client;
         let ids = ids_with_label(client, EPOCH, &context.epoch.to_string()).await?;
         self.containers.retain(|id, _| ids.contains(id));
-        // A known container is inspected again only once no task needs it, to learn whether and when it has ended.
-        let needs_inspection = |id: &&String| match self.containers.get(*id) {
-            None => true,
-            Some(tracked) => tracked.was_unneeded && tracked.ended_at.is_none(),
-        };
-        let ids_to_inspect: Vec<&String> = ids.iter().filter(needs_inspection).collect();
+        let ids_to_inspect: Vec<&String> =
+            ids.iter().filter(|id| self.needs_inspection(id)).collect();
         match inspect_all(client, &ids_to_inspect).await {
             Ok(containers) => containers.into_iter().for_each(|it| self.track(it)),
             // A container may have been removed since the list was made.
@@ -121,6 +127,18 @@ impl OrphanCollector {
             return Ok(());
         };
         let needed = needed_containers(&view.durable);
+        self.remove_due_containers(docker, &needed).await;
+        Ok(())
+    }
+
+    /// A known container is inspected again only once no task needs it, to learn whether and when it has ended.
+    fn needs_inspection(&self, id: &str) -> bool {
+        self.containers
+            .get(id)
+            .is_none_or(|tracked| tracked.was_unneeded && tracked.ended_at.is_none())
+    }
+
+    async fn remove_due_containers(&mut self, docker: &Docker, needed: &BTreeSet<String>) {
         for (id, container) in &mut self.containers {
             if needed.contains(&container.name) {
                 continue;
@@ -135,11 +153,10 @@ impl OrphanCollector {
             if !is_due {
                 continue;
             }
-            if let Err(error) = remove(client, id).await {
+            if let Err(error) = remove(&docker.client, id).await {
                 tracing::warn!(container = id, %error, "cannot remove Docker container");
             }
         }
-        Ok(())
     }
 
     fn track(&mut self, mut container: InspectedContainer) {

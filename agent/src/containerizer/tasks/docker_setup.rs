@@ -116,14 +116,6 @@ fn setup(
     mut task: v1::TaskInfo,
 ) -> Result<TaskSetup, SpecError> {
     let docker = docker_of(context)?;
-    let Workload {
-        container,
-        sandbox,
-        consumer,
-        grant,
-        ..
-    } = workload;
-    // Step 1: determine the user, the image and the volumes.
     let allocated = resources::from_wire(&task.resources).map_err(SpecError::Resources)?;
     let user = task.command.as_ref().and_then(|it| it.user.as_deref());
     let owner = owner_for(context, user, framework)?;
@@ -137,45 +129,13 @@ fn setup(
         context,
         task.container.as_ref(),
         &allocated.resources,
-        consumer,
+        workload.consumer,
     )?;
 
-    // Step 2: build the arguments of `docker create`.
-    let persistent = volumes.volumes.iter();
-    let persistent = persistent.filter(|volume| matches!(volume.source, Source::Persistent(_)));
-    // An executor's container also needs room for the tasks that it has been given so far. Their resources are recorded
-    // under the name of the top-level container. Without such a record, the limits come from `task` alone.
-    let top_level_container = &grant.cgroup_name.outer;
-    let task_limits = context.isolation.total_limits(top_level_container);
-    let limits_with_tasks =
-        task_limits.map(|tasks| [tasks, grant.resource_limits].into_iter().sum());
-    let mut labels = docker::labels(context, container_name(container));
-    let is_executor = task.task_id.value.is_empty();
-    // Marathon's `TaskBuilder` sets this label, and log shippers filter by it.
-    if !is_executor {
-        labels.push(("MESOS_TASK_ID", task.task_id.value.clone()));
-    }
-    let creates_output_file = workload.output_variable.is_some();
-    let settings = ContainerSettings {
-        overrides: Vec::from_iter(workload.output_variable),
-        name: docker::docker_name(container),
-        sandbox: sandbox.clone(),
-        is_in_group: consumer == VolumeConsumer::DockerInGroup,
-        variables: workload.variables,
-        secrets: workload.secrets,
-        labels,
-        persistent: persistent.cloned().collect(),
-        resource_limits: limits_with_tasks,
-        // The agent's rules for enforcing limits, such as whether swap counts as memory.
-        limits: docker.limits,
-        gpus: context.visible_gpus(container),
-        dns: docker.dns.clone(),
-        policy: docker.policy.clone(),
-    };
+    let settings = container_settings(context, docker, &workload, &task, &volumes);
     let arguments = arguments::for_task(&task, &settings).map_err(SpecError::Docker)?;
     let upstreams = upstreams::from_task(&task).map_err(SpecError::Upstreams)?;
 
-    // Step 3: describe the container and the sandbox that the launch will create.
     let info = task.container.and_then(|it| it.docker).unwrap_or_default();
     let default_pull = if info.force_pull_image() {
         PullPolicy::Always
@@ -188,27 +148,67 @@ fn setup(
         mesos_image,
         name: settings.name,
         arguments,
-        sandbox: sandbox.clone(),
+        sandbox: workload.sandbox.clone(),
         output_directory: workload.output_directory,
         volumes: volumes.clone(),
         owner,
     };
     let plan = SandboxPlan {
         link: workload.link,
-        path: sandbox,
+        path: workload.sandbox,
         owner,
         // The volumes are prepared for the same user who owns the sandbox.
         user: owner,
         volumes,
     };
     Ok(TaskSetup {
-        runnable: Runnable::Docker(Box::new(docker_launch), grant),
+        runnable: Runnable::Docker(Box::new(docker_launch), workload.grant),
         plan,
-        creates_output_file,
+        creates_output_file: workload.output_variable.is_some(),
         upstreams,
         extension: None,
         uris: task.command.map(|command| command.uris).unwrap_or_default(),
     })
+}
+
+/// The agent's part of the arguments of `docker create`.
+fn container_settings(
+    context: &LaunchContext,
+    docker: &Docker,
+    workload: &Workload,
+    task: &v1::TaskInfo,
+    volumes: &VolumePlan,
+) -> ContainerSettings {
+    let persistent = volumes.volumes.iter();
+    let persistent = persistent.filter(|volume| matches!(volume.source, Source::Persistent(_)));
+    // An executor's container also needs room for the tasks that it has been given so far. Their resources are recorded
+    // under the name of the top-level container. Without such a record, the limits come from `task` alone.
+    let top_level_container = &workload.grant.cgroup_name.outer;
+    let task_limits = context.isolation.total_limits(top_level_container);
+    let limits_with_tasks =
+        task_limits.map(|tasks| [tasks, workload.grant.resource_limits].into_iter().sum());
+    let mut labels = docker::labels(context, container_name(workload.container));
+    let is_executor = task.task_id.value.is_empty();
+    // Marathon's `TaskBuilder` sets this label, and log shippers filter by it.
+    if !is_executor {
+        labels.push(("MESOS_TASK_ID", task.task_id.value.clone()));
+    }
+    ContainerSettings {
+        overrides: Vec::from_iter(workload.output_variable.clone()),
+        name: docker::docker_name(workload.container),
+        sandbox: workload.sandbox.clone(),
+        is_in_group: workload.consumer == VolumeConsumer::DockerInGroup,
+        variables: workload.variables.clone(),
+        secrets: workload.secrets.clone(),
+        labels,
+        persistent: persistent.cloned().collect(),
+        resource_limits: limits_with_tasks,
+        // The agent's rules for enforcing limits, such as whether swap counts as memory.
+        limits: docker.limits,
+        gpus: context.visible_gpus(workload.container),
+        dns: docker.dns.clone(),
+        policy: docker.policy.clone(),
+    }
 }
 
 fn check_variables(check: &v1::CommandInfo, mark: &str) -> EnvOptions {

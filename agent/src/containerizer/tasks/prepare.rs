@@ -84,14 +84,7 @@ impl Preparer {
             upstreams,
             extension,
         } = setup.await??;
-        // A command with an `owner` runs as another user than the agent's, and gets only the allowed capabilities.
-        if let Runnable::Command(spec, _) = &mut runnable
-            && spec.owner.is_some()
-        {
-            let restricted =
-                restrict_capabilities(self.context.capabilities, &mut spec.confinement);
-            restricted.map_err(SpecError::Container)?;
-        }
+        self.restrict_other_user(&mut runnable)?;
         if extension.is_some() {
             // A task with members continues after an agent restart, so an interrupted preparation may need cleaning up.
             let is_docker = matches!(runnable, Runnable::Docker(..));
@@ -105,18 +98,8 @@ impl Preparer {
                 owner: plan.owner,
             };
             let plan = Arc::new(plan);
-            let shared_plan = Arc::clone(&plan);
-            retry_on_full_disk(&self.context, move |context| {
-                shared_plan.make(context.paths.root())?;
-                if creates_output_file {
-                    output_file::create_for_image(&shared_plan.path).map_err(SetupError::file(
-                        "make $REGENCY_OUTPUT in",
-                        &shared_plan.path,
-                    ))?;
-                }
-                Ok(())
-            })
-            .await?;
+            self.create_sandbox(Arc::clone(&plan), creates_output_file)
+                .await?;
             // The permit is released before the fetch. Otherwise slow downloads would hold up other launches.
             drop(permit);
             tokio::select! {
@@ -136,6 +119,33 @@ impl Preparer {
         // Step 3: create the container and start its shim.
         self.start_in_container(container, runnable, &upstreams, cancellation)
             .await
+    }
+
+    /// Gives a command that runs as another user than the agent's only the allowed capabilities.
+    fn restrict_other_user(&self, runnable: &mut Runnable) -> Result<(), SpecError> {
+        if let Runnable::Command(spec, _) = runnable
+            && spec.owner.is_some()
+        {
+            restrict_capabilities(self.context.capabilities, &mut spec.confinement)
+                .map_err(SpecError::Container)?;
+        }
+        Ok(())
+    }
+
+    async fn create_sandbox(
+        &self,
+        plan: Arc<SandboxPlan>,
+        creates_output_file: bool,
+    ) -> anyhow::Result<()> {
+        retry_on_full_disk(&self.context, move |context| {
+            plan.make(context.paths.root())?;
+            if creates_output_file {
+                output_file::create_for_image(&plan.path)
+                    .map_err(SetupError::file("make $REGENCY_OUTPUT in", &plan.path))?;
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Sets up the cgroups or the Docker container, and starts the shim. The sandbox must be complete.

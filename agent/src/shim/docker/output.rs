@@ -36,11 +36,7 @@ pub(crate) struct ContainerOutput {
 impl ContainerOutput {
     /// Starts the container with `docker start --attach`, and copies its output.
     pub(super) fn start(spec: &DockerSpec, outputs: Outputs, start: Arc<StartCall>) -> Self {
-        let mut arguments = vec!["start".to_owned(), "--attach".to_owned()];
-        if spec.is_interactive {
-            arguments.push("--interactive".to_owned());
-        }
-        Self::begin(spec, outputs, start, arguments)
+        Self::begin(spec, outputs, start, OutputCall::Start)
     }
 
     /// Resumes copying the output of a container whose shim is gone, from where its files end.
@@ -56,24 +52,19 @@ impl ContainerOutput {
             metadata.and_then(|metadata| metadata.modified())
         });
         let last_write = mtimes.into_iter().flatten().max();
-        let arguments = follow_logs_arguments(last_write.unwrap_or_else(SystemTime::now));
+        let call = OutputCall::LogsSince(last_write.unwrap_or_else(SystemTime::now));
         let outputs = Outputs::for_docker(spec)?;
         // The container was started earlier, so no watcher waits for the result of a `docker start`.
         let unwatched_start = Arc::new(StartCall::default());
-        Ok(Self::begin(spec, outputs, unwatched_start, arguments))
+        Ok(Self::begin(spec, outputs, unwatched_start, call))
     }
 
-    fn begin(
-        spec: &DockerSpec,
-        outputs: Outputs,
-        start: Arc<StartCall>,
-        arguments: Vec<String>,
-    ) -> Self {
+    fn begin(spec: &DockerSpec, outputs: Outputs, start: Arc<StartCall>, call: OutputCall) -> Self {
         let container_ended = Arc::new(Notify::new());
         let mut calls = JoinSet::new();
         calls.spawn(copy_output(
             spec.clone(),
-            arguments,
+            call,
             start,
             Arc::clone(&container_ended),
             [outputs.stdout, outputs.stderr],
@@ -98,64 +89,81 @@ impl ContainerOutput {
     }
 }
 
-/// The arguments of a `docker logs` that follows the output from `since` on.
-fn follow_logs_arguments(since: SystemTime) -> Vec<String> {
-    let since = since
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default();
-    let since = format!("--since={}.{:09}", since.as_secs(), since.subsec_nanos());
-    vec!["logs".to_owned(), "--follow".to_owned(), since]
+/// A call of Docker's client that yields the container's output.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OutputCall {
+    Start,
+    LogsSince(SystemTime),
+    Attach,
 }
 
-/// Calls Docker with `arguments`, of which the first is the subcommand, and makes further calls as needed until the
-/// container ends. `files` receive stdout and stderr.
+impl OutputCall {
+    fn command(self, spec: &DockerSpec) -> Command {
+        let mut command = spec.client.command();
+        match self {
+            Self::Start if spec.is_interactive => {
+                command.args(["start", "--attach", "--interactive"])
+            }
+            Self::Start => command.args(["start", "--attach"]),
+            Self::LogsSince(time) => {
+                let since = time
+                    .duration_since(SystemTime::UNIX_EPOCH)
+                    .unwrap_or_default();
+                let since = format!("--since={}.{:09}", since.as_secs(), since.subsec_nanos());
+                command.args(["logs", "--follow", since.as_str()])
+            }
+            Self::Attach => command.args(["attach", "--no-stdin", "--sig-proxy=false"]),
+        };
+        command.arg(&spec.container);
+        command
+    }
+}
+
+/// Makes `call`, and further calls as needed until the container ends. `files` receive stdout and stderr.
 ///
 /// `start` is shared with the *watcher*, the task that polls the container's state.
 async fn copy_output(
     spec: DockerSpec,
-    mut arguments: Vec<String>,
+    mut call: OutputCall,
     start: Arc<StartCall>,
     container_ended: Arc<Notify>,
     files: [File; 2],
 ) {
-    let mut can_read_log = true;
     loop {
-        let mut command = spec.client.command();
-        command.args(&arguments).arg(&spec.container);
-        let result = run_with_output_files(command, &files).await;
-        let since = SystemTime::now();
+        let result = run_with_output_files(call.command(&spec), &files).await;
+        let ended_at = SystemTime::now();
         let code = result.as_ref().ok().and_then(ExitStatus::code);
-        let subcommand = arguments[0].as_str();
         // Either the container did not start, or `docker start` passes on its exit status.
-        if subcommand == "start" && code.is_some_and(|code| code != 0) {
+        if call == OutputCall::Start && code.is_some_and(|code| code != 0) {
             start.fail();
         }
         // This also wakes the watcher. It is done after every call, not only after `docker start`, because the end of
         // any call may mean that the container has ended.
         start.mark_ended();
-        if subcommand == "logs" && !result.is_ok_and(|status| status.success()) {
-            can_read_log = false;
+        if !is_still_running(&spec, &container_ended).await {
+            return;
         }
-        // Another call is made only once Docker confirms that the container still runs.
-        loop {
-            tokio::select! {
-                () = container_ended.notified() => return,
-                () = tokio::time::sleep(CALL_INTERVAL) => {}
-            }
-            let inspection = inspect(&spec).await;
-            if matches!(inspection, Ok(Some(container)) if container.phase == Phase::Running) {
-                break;
-            }
-        }
-        // The daemon was restarted, and the container still runs. `docker logs` is preferred, because it includes the
-        // output since the last call ended, but it does not work with every log driver.
-        arguments = if can_read_log {
-            follow_logs_arguments(since)
-        } else {
-            ["attach", "--no-stdin", "--sig-proxy=false"]
-                .map(str::to_owned)
-                .into()
+        // `docker logs` is preferred, because it includes the output since the last call ended, but it does not work
+        // with every log driver.
+        call = match call {
+            OutputCall::Start => OutputCall::LogsSince(ended_at),
+            OutputCall::LogsSince(_) if code == Some(0) => OutputCall::LogsSince(ended_at),
+            OutputCall::LogsSince(_) | OutputCall::Attach => OutputCall::Attach,
         };
+    }
+}
+
+/// Waits until Docker confirms that the container runs, or until its end is notified.
+async fn is_still_running(spec: &DockerSpec, container_ended: &Notify) -> bool {
+    loop {
+        tokio::select! {
+            () = container_ended.notified() => return false,
+            () = tokio::time::sleep(CALL_INTERVAL) => {}
+        }
+        let inspection = inspect(spec).await;
+        if matches!(inspection, Ok(Some(container)) if container.phase == Phase::Running) {
+            return true;
+        }
     }
 }
 
