@@ -108,6 +108,16 @@ enum AttemptOutcome {
     OutcomeUnknown(String),
 }
 
+/// The state that the attempts of one request share.
+struct Retries {
+    started_at: Instant,
+    /// The address to which the previous attempt was redirected. It replaces the next search for the leader.
+    redirect: Option<String>,
+    /// Set, with the reason, once an attempt may have made the change. It is never cleared, because the failure of a
+    /// later attempt does not prove that the earlier one had no effect.
+    unknown_outcome: Option<String>,
+}
+
 impl OperatorClient {
     /// The members as the leader reports them, or as any master does if there is no leader.
     pub async fn members(&self) -> Result<Parsed<Membership>, MembersError> {
@@ -202,84 +212,87 @@ impl OperatorClient {
     }
 
     /// Finds the leader and sends it the request, until that succeeds, is refused, or `leader_timeout` has passed.
-    ///
-    /// Each iteration chooses a master, makes one attempt there, and then decides whether to return or to try again.
     async fn send_to_leader(&self, request: Request<'_>) -> Result<Value, MembersError> {
         let request = &request.wait_for_rate_limit();
-        let is_transfer = request.path() == routes::MEMBERS_TRANSFER_LEADER;
-        let start = Instant::now();
-        // The address to which the previous attempt was redirected. It replaces the next search for the leader.
-        let mut redirect: Option<String> = None;
-        // Set, with the reason, once an attempt may have made the change. It is never cleared, because the failure of a
-        // later attempt does not prove that the earlier one had no effect.
-        let mut unknown_outcome: Option<String> = None;
+        let mut retries = Retries {
+            started_at: Instant::now(),
+            redirect: None,
+            unknown_outcome: None,
+        };
         loop {
-            let search = match redirect.take() {
-                Some(address) => LeaderSearch::Leader(address),
-                None => self.find_leader().await,
-            };
-            let attempt = match search {
-                LeaderSearch::Leader(address) if is_transfer => {
-                    self.attempt_transfer(&address, request).await
-                }
-                LeaderSearch::Leader(address) => {
-                    let send = |master: String| async move { self.attempt(&master, request).await };
-                    let hedged = self
-                        .hedge(&address, request.kind(), send, |attempt| {
-                            matches!(attempt, Ok(AttemptOutcome::Succeeded(_)))
-                        })
-                        .await;
-                    // Whatever the response to one copy says, the other may have made the change.
-                    if hedged.was_repeated && !request.is_read() {
-                        unknown_outcome = Some(format!("no response from {address}"));
-                    }
-                    hedged.result
-                }
-                LeaderSearch::Denied(address, denial) => retry_if_rate_limited(&address, denial),
-                LeaderSearch::NoLeader => {
-                    Ok(AttemptOutcome::NotApplied("no known leader".to_owned()))
-                }
-                // If no master responds, give up early, unless an attempt may have made the change: its outcome is
-                // worth the whole `leader_timeout`.
-                LeaderSearch::NoResponse(reason)
-                    if start.elapsed() >= NO_RESPONSE_TIMEOUT && unknown_outcome.is_none() =>
-                {
-                    return Err(self.no_leader(reason));
-                }
-                LeaderSearch::NoResponse(reason) => Ok(AttemptOutcome::NotApplied(reason)),
-            };
-            // Return a final result, or keep the reason for the retry, which is reported if the time runs out.
+            let attempt = self.attempt_at_leader(request, &mut retries).await;
+            let may_be_done = retries.unknown_outcome.is_some();
             let reason = match attempt {
                 Ok(AttemptOutcome::Succeeded(body)) => return Ok(body),
                 // The member was removed by an attempt whose response was lost.
-                Err(error) if unknown_outcome.is_some() && error.has_code(code::UNKNOWN_MEMBER) => {
+                Err(error) if may_be_done && error.has_code(code::UNKNOWN_MEMBER) => {
                     return Ok(self.members().await?.json);
                 }
                 // The change in progress may be this one, forwarded by a leader that has stepped down.
-                Err(error) if unknown_outcome.is_some() && error.has_code(code::IN_PROGRESS) => {
-                    error.to_string()
-                }
+                Err(error) if may_be_done && error.has_code(code::IN_PROGRESS) => error.to_string(),
                 Err(error) => return Err(error),
                 Ok(AttemptOutcome::Redirected(address)) => {
                     let reason = format!("leadership is moving to {address}");
-                    redirect = Some(address);
+                    retries.redirect = Some(address);
                     reason
                 }
                 Ok(AttemptOutcome::NotApplied(reason)) => reason,
                 Ok(AttemptOutcome::OutcomeUnknown(reason)) => {
-                    unknown_outcome = Some(reason.clone());
+                    retries.unknown_outcome = Some(reason.clone());
                     reason
                 }
             };
-            if start.elapsed() >= self.leader_timeout {
-                return Err(match unknown_outcome {
+            if retries.started_at.elapsed() >= self.leader_timeout {
+                return Err(match retries.unknown_outcome {
                     Some(reason) => MembersError::OutcomeUnknown(reason),
                     None => self.no_leader(reason),
                 });
             }
-            if redirect.is_none() {
+            if retries.redirect.is_none() {
                 sleep(RETRY_INTERVAL).await;
             }
+        }
+    }
+
+    /// Follows the last redirect or searches for the leader, and makes one attempt there.
+    async fn attempt_at_leader(
+        &self,
+        request: &Request<'_>,
+        retries: &mut Retries,
+    ) -> Result<AttemptOutcome, MembersError> {
+        let search = match retries.redirect.take() {
+            Some(address) => LeaderSearch::Leader(address),
+            None => self.find_leader().await,
+        };
+        let is_transfer = request.path() == routes::MEMBERS_TRANSFER_LEADER;
+        match search {
+            LeaderSearch::Leader(address) if is_transfer => {
+                self.attempt_transfer(&address, request).await
+            }
+            LeaderSearch::Leader(address) => {
+                let send = |master: String| async move { self.attempt(&master, request).await };
+                let hedged = self
+                    .hedge(&address, request.kind(), send, |attempt| {
+                        matches!(attempt, Ok(AttemptOutcome::Succeeded(_)))
+                    })
+                    .await;
+                // Whatever the response to one copy says, the other may have made the change.
+                if hedged.was_repeated && !request.is_read() {
+                    retries.unknown_outcome = Some(format!("no response from {address}"));
+                }
+                hedged.result
+            }
+            LeaderSearch::Denied(address, denial) => retry_if_rate_limited(&address, denial),
+            LeaderSearch::NoLeader => Ok(AttemptOutcome::NotApplied("no known leader".to_owned())),
+            // If no master responds, give up early, unless an attempt may have made the change: its outcome is
+            // worth the whole `leader_timeout`.
+            LeaderSearch::NoResponse(reason)
+                if retries.started_at.elapsed() >= NO_RESPONSE_TIMEOUT
+                    && retries.unknown_outcome.is_none() =>
+            {
+                Err(self.no_leader(reason))
+            }
+            LeaderSearch::NoResponse(reason) => Ok(AttemptOutcome::NotApplied(reason)),
         }
     }
 

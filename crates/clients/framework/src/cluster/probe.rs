@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use regency_api::routes::STATUS;
 use regency_http::{Answer, Denial};
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use super::{ClusterView, Observations, Probe};
@@ -38,6 +38,15 @@ enum ProbeRank {
     Verified,
 }
 
+/// The open probes of a search, and the best result so far.
+struct ProbeSearch<'a> {
+    cluster: &'a ClusterView,
+    probe_timeout: Duration,
+    open_probes: JoinSet<Probe>,
+    best: Option<Probe>,
+    best_rank: ProbeRank,
+}
+
 impl Probe {
     /// Whether a process responded, if only by a failed TLS handshake.
     #[must_use]
@@ -59,60 +68,19 @@ impl ClusterView {
     ///
     /// A new view takes its cluster from the first configured address, or from a master that has it as a member.
     pub async fn first_response(&self, addresses: &[String], limit: Duration) -> Option<Probe> {
-        let request = |address: &String| {
-            self.clone()
-                .probe(address.clone(), STATUS.to_owned(), limit)
+        let mut search = ProbeSearch {
+            cluster: self,
+            probe_timeout: limit,
+            open_probes: JoinSet::new(),
+            best: None,
+            best_rank: ProbeRank::OtherCluster,
         };
-        let mut probes = JoinSet::new();
-        probes.spawn(request(addresses.first()?));
-        let mut is_second_phase = false;
-        // The time at which the current phase ends. The second phase has no deadline until there is a usable response.
-        let mut phase_deadline = Some(Instant::now() + HEDGE_DELAY);
-        let mut best = None;
-        let mut best_rank = ProbeRank::OtherCluster;
-        while best_rank < ProbeRank::Verified {
-            // `None` means that the current phase is over, because its deadline has passed or all its probes have
-            // ended.
-            let finished = tokio::select! {
-                biased;
-                finished = probes.join_next() => finished,
-                () = sleep_until(phase_deadline.unwrap_or_else(Instant::now)), if phase_deadline.is_some() => None,
-            };
-            match finished {
-                Some(Ok(probe)) => {
-                    let rank = self.rank(&probe);
-                    if rank > best_rank {
-                        best_rank = rank;
-                        best = Some(probe);
-                    }
-                }
-                Some(Err(error)) => tracing::warn!(%error, "cannot probe master"),
-                None if is_second_phase => break,
-                None => {
-                    // The first phase is over, so the second begins.
-                    let has_first_finished = probes.is_empty();
-                    // The first address is skipped if its probe has ended. If it is silent, it is asked again: a load
-                    // balancer passes that request to another master.
-                    let remaining = if has_first_finished {
-                        &addresses[1..]
-                    } else {
-                        addresses
-                    };
-                    for address in remaining {
-                        probes.spawn(request(address));
-                    }
-                    is_second_phase = true;
-                    phase_deadline = None;
-                }
-            }
-            // In the second phase, a usable response leaves the remaining probes only a short time to find a better
-            // one.
-            if best_rank >= ProbeRank::NoStatus && phase_deadline.is_none() {
-                phase_deadline = Some(Instant::now() + HEDGE_DELAY);
-            }
+        search.probe_first(addresses.first()?).await;
+        if search.best_rank < ProbeRank::Verified {
+            search.probe_all(addresses).await;
         }
-        let best = best?;
-        if best_rank == ProbeRank::RestoredCluster {
+        let best = search.best?;
+        if search.best_rank == ProbeRank::RestoredCluster {
             // The view changes to the new cluster only if every known address of the old one was asked.
             if self
                 .addresses()
@@ -160,6 +128,71 @@ impl ClusterView {
             ProbeRank::Verified
         } else {
             ProbeRank::Unverified
+        }
+    }
+}
+
+impl ProbeSearch<'_> {
+    async fn probe_first(&mut self, address: &str) {
+        self.start_probe(address);
+        let deadline = Instant::now() + HEDGE_DELAY;
+        if let Some(finished) = self.next_finished(Some(deadline)).await {
+            self.keep_if_better(finished);
+        }
+    }
+
+    async fn probe_all(&mut self, addresses: &[String]) {
+        // A silent first address is probed again: a load balancer passes that request to another master.
+        let has_first_finished = self.open_probes.is_empty();
+        let remaining = if has_first_finished {
+            &addresses[1..]
+        } else {
+            addresses
+        };
+        for address in remaining {
+            self.start_probe(address);
+        }
+        let mut deadline: Option<Instant> = None;
+        while self.best_rank < ProbeRank::Verified {
+            let has_usable_response = self.best_rank >= ProbeRank::NoStatus;
+            if has_usable_response && deadline.is_none() {
+                deadline = Some(Instant::now() + HEDGE_DELAY);
+            }
+            let Some(finished) = self.next_finished(deadline).await else {
+                return;
+            };
+            self.keep_if_better(finished);
+        }
+    }
+
+    fn start_probe(&mut self, address: &str) {
+        let cluster = self.cluster.clone();
+        let probe = cluster.probe(address.to_owned(), STATUS.to_owned(), self.probe_timeout);
+        self.open_probes.spawn(probe);
+    }
+
+    /// Returns `None` at the deadline, or if no probe is open.
+    async fn next_finished(
+        &mut self,
+        deadline: Option<Instant>,
+    ) -> Option<Result<Probe, JoinError>> {
+        tokio::select! {
+            biased;
+            finished = self.open_probes.join_next() => finished,
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => None,
+        }
+    }
+
+    fn keep_if_better(&mut self, finished: Result<Probe, JoinError>) {
+        match finished {
+            Ok(probe) => {
+                let rank = self.cluster.rank(&probe);
+                if rank > self.best_rank {
+                    self.best_rank = rank;
+                    self.best = Some(probe);
+                }
+            }
+            Err(error) => tracing::warn!(%error, "cannot probe master"),
         }
     }
 }

@@ -87,24 +87,13 @@ impl ClusterView {
 
     /// Waits until another master of this cluster itself reports that it serves in a later term than `current`.
     pub async fn newer_leader(&self, current: &Leader) -> Leader {
-        let mut polls = JoinSet::new();
-        // The addresses that need no new poll. The current leader is not polled, unless its address may be that of a
-        // load balancer, which also leads to the other masters.
-        let mut watched = BTreeSet::new();
-        if !self.may_be_load_balancer(&current.address) {
-            watched.insert(current.address.clone());
-        }
-        // The leader of the latest term that is known so far. Until a master reports a later one, that is `current`.
-        let mut reported_leader = current.clone();
+        let mut watch = TermWatch::new(self, current);
         let mut member_refresh = Box::pin(self.refresh_members_after_interval(&current.address));
         loop {
-            // Start a poll for each master that has none, and wait until any poll finishes.
-            for address in self.add_new_addresses(&mut watched, current, &reported_leader) {
-                polls.spawn(TermPoll::repeating(current.term).send(self.clone(), address));
-            }
+            watch.poll_new_masters();
             let finished = tokio::select! {
                 biased;
-                Some(finished) = polls.join_next() => finished,
+                Some(finished) = watch.polls.join_next() => finished,
                 // The address is empty if the caller knows no leader yet.
                 () = &mut member_refresh, if !current.address.is_empty() => {
                     member_refresh.set(self.refresh_members_after_interval(&current.address));
@@ -120,68 +109,102 @@ impl ClusterView {
                     continue;
                 }
             };
-
-            // The response confirms a new leader, gives a hint of one, or has no news.
-            let status = self.learn_from(&probe);
-            let leader = status.and_then(|status| Leader::from_status(&probe.address, status));
-            let is_replaced =
-                status.is_some_and(|status| current.is_replaced_by(&probe.address, status));
-            let was_refused = status.is_none() && probe.has_response();
-            match leader {
-                Some(leader) if is_replaced => return leader,
-                // Only a hint. This master is polled again without a pause, now for a still later term.
-                Some(leader) if leader.term > poll.after_term => {
-                    poll.after_term = leader.term;
-                    if leader.term > reported_leader.term {
-                        // Ask the reported leader now: its regular poll may be paused, or on a dead connection. Given
-                        // the term before its own, it responds as soon as it leads.
-                        let check = TermPoll::once(leader.term - 1);
-                        polls.spawn(check.send(self.clone(), leader.address.clone()));
-                        reported_leader = leader;
-                    }
-                }
-                // There is no news. The interval counts from the time at which the last request was sent, so a master
-                // that has held that request for longer is polled again immediately.
-                _ if was_refused => poll.send_at += REFUSED_INTERVAL,
-                _ => poll.send_at += POLL_INTERVAL,
+            if let Some(leader) = watch.handle_response(&mut poll, &probe) {
+                return leader;
             }
-
-            // Repeat a regular poll for as long as its master is known.
-            if !poll.repeats {
-                continue;
+            if poll.repeats {
+                watch.repeat_if_still_known(poll, probe.address);
             }
-            let is_still_known = probe.address == reported_leader.address
-                || self.addresses().contains(&probe.address);
-            if is_still_known {
-                // The next interval would otherwise count from a time in the past.
-                poll.send_at = poll.send_at.max(Instant::now());
-                polls.spawn(poll.send(self.clone(), probe.address));
-            } else {
-                watched.remove(&probe.address);
+        }
+    }
+}
+
+/// The polls that wait for a successor of `current`.
+struct TermWatch<'a> {
+    cluster: &'a ClusterView,
+    current: &'a Leader,
+    polls: JoinSet<(TermPoll, Probe)>,
+    /// The addresses that need no new poll.
+    watched: BTreeSet<String>,
+    /// The leader of the latest term that is known so far.
+    reported_leader: Leader,
+}
+
+impl<'a> TermWatch<'a> {
+    fn new(cluster: &'a ClusterView, current: &'a Leader) -> Self {
+        let mut watched = BTreeSet::new();
+        // The current leader's address is polled only if it may also lead to the other masters.
+        if !cluster.may_be_load_balancer(&current.address) {
+            watched.insert(current.address.clone());
+        }
+        Self {
+            cluster,
+            current,
+            polls: JoinSet::new(),
+            watched,
+            reported_leader: current.clone(),
+        }
+    }
+
+    /// Starts a poll for each master that has none, up to a limit.
+    fn poll_new_masters(&mut self) {
+        let mut addresses = self.cluster.addresses();
+        if self.reported_leader.term > self.current.term {
+            addresses.push(self.reported_leader.address.clone());
+        }
+        for address in addresses {
+            let has_room = self.watched.len() <= self.cluster.configured.len() + MEMBERS_MAX;
+            if has_room && self.watched.insert(address.clone()) {
+                self.start(TermPoll::repeating(self.current.term), address);
             }
         }
     }
 
-    /// Adds the known masters and the reported leader to `watched`, up to a limit. Returns the addresses that are new.
-    fn add_new_addresses(
-        &self,
-        watched: &mut BTreeSet<String>,
-        current: &Leader,
-        reported_leader: &Leader,
-    ) -> Vec<String> {
-        let mut addresses = self.addresses();
-        if reported_leader.term > current.term {
-            addresses.push(reported_leader.address.clone());
-        }
-        let mut new_addresses = Vec::new();
-        for address in addresses {
-            let has_room = watched.len() <= self.configured.len() + MEMBERS_MAX;
-            if has_room && !watched.contains(&address) {
-                watched.insert(address.clone());
-                new_addresses.push(address);
+    /// Returns the new leader if the response confirms one. Otherwise prepares `poll` for its next request.
+    fn handle_response(&mut self, poll: &mut TermPoll, probe: &Probe) -> Option<Leader> {
+        let Some(status) = self.cluster.learn_from(probe) else {
+            poll.send_at += if probe.has_response() {
+                REFUSED_INTERVAL
+            } else {
+                POLL_INTERVAL
+            };
+            return None;
+        };
+        let is_replaced = self.current.is_replaced_by(&probe.address, status);
+        match Leader::from_status(&probe.address, status) {
+            Some(leader) if is_replaced => return Some(leader),
+            // Only a hint. This master is polled again without a pause, now for a still later term.
+            Some(leader) if leader.term > poll.after_term => {
+                poll.after_term = leader.term;
+                self.verify_hint(leader);
             }
+            // The interval counts from the last request, so a master that has held it is polled again immediately.
+            _ => poll.send_at += POLL_INTERVAL,
         }
-        new_addresses
+        None
+    }
+
+    /// Polls a newly reported leader now, because its regular poll may be paused, or on a dead connection.
+    fn verify_hint(&mut self, leader: Leader) {
+        if leader.term > self.reported_leader.term {
+            // Given the term before its own, it responds as soon as it leads.
+            self.start(TermPoll::once(leader.term - 1), leader.address.clone());
+            self.reported_leader = leader;
+        }
+    }
+
+    fn repeat_if_still_known(&mut self, mut poll: TermPoll, address: String) {
+        if address == self.reported_leader.address || self.cluster.addresses().contains(&address) {
+            // The next interval would otherwise count from a time in the past.
+            poll.send_at = poll.send_at.max(Instant::now());
+            self.start(poll, address);
+        } else {
+            self.watched.remove(&address);
+        }
+    }
+
+    fn start(&mut self, poll: TermPoll, address: String) {
+        self.polls.spawn(poll.send(self.cluster.clone(), address));
     }
 }
 
