@@ -197,8 +197,13 @@ impl ListReader {
         }
         let kind = &value["type"];
         let values = values(at, &value["values"])?;
-        match kind.as_str() {
-            Some(all @ ("ANY" | "NONE")) => {
+        let type_name = match kind {
+            Value::Null => "SOME",
+            Value::String(name) => name.as_str(),
+            _ => return Err(problem(at, format!("type is {kind}; write {ENTITY_FORMS}"))),
+        };
+        match type_name {
+            all @ ("ANY" | "NONE") => {
                 if !values.is_empty() {
                     self.warn(at, format!("type {all} matches everything and its values are ignored; remove the type or the values"));
                 }
@@ -208,30 +213,12 @@ impl ListReader {
                     Entity::None
                 });
             }
-            // Mesos ignores an unknown name of an enum, and its own documentation has `"type": "admin"`.
-            Some(unknown) if unknown != "SOME" => {
-                let upper = unknown.to_uppercase();
-                let meant = match upper.as_str() {
-                    "ANY" | "NONE" | "SOME" => format!("type: \"{upper}\""),
-                    _ => format!("values: [{kind}]"),
-                };
-                self.warn(
-                    at,
-                    format!(
-                        "unknown type {kind} matches only the listed values; did you mean {meant}?"
-                    ),
-                );
-            }
-            // The type is given, but is no string.
-            None if !kind.is_null() => {
-                return Err(problem(at, format!("type is {kind}; write {ENTITY_FORMS}")));
-            }
-            // From here on the type is SOME, or absent, which means the same.
-            _ if values.is_empty() => self.warn(
+            "SOME" if values.is_empty() => self.warn(
                 at,
                 format!("has no values, so the entry never applies; write {ENTITY_FORMS}"),
             ),
-            _ => {}
+            "SOME" => {}
+            unknown => self.warn_of_unknown_type(at, unknown),
         }
         self.warn_of_mistyped_values(at, object_kind, &values);
         if object_kind == ObjectKind::Secrets {
@@ -239,6 +226,20 @@ impl ListReader {
             return entity_with_values(at, object_kind, patterns.collect());
         }
         entity_with_values(at, object_kind, values)
+    }
+
+    /// Mesos ignores an unknown name of an enum, and its own documentation has `"type": "admin"`.
+    fn warn_of_unknown_type(&mut self, at: &str, name: &str) {
+        let quoted = Value::from(name);
+        let upper = name.to_uppercase();
+        let meant = match upper.as_str() {
+            "ANY" | "NONE" | "SOME" => format!("type: \"{upper}\""),
+            _ => format!("values: [{quoted}]"),
+        };
+        self.warn(
+            at,
+            format!("unknown type {quoted} matches only the listed values; did you mean {meant}?"),
+        );
     }
 
     /// Warns of blanks around a value, and of `/*` for `/%`, which means all roles below a role.
