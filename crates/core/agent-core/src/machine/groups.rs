@@ -22,19 +22,6 @@ use crate::process::ProcessRef;
 use crate::reason::Reason;
 use crate::step::{Action, Cx};
 
-/// The tasks in the group of `id` that have not ended, `id` included, in the order of their launches.
-fn live_tasks_in_group(core: &Core, id: &LaunchId) -> Vec<LaunchId> {
-    let Some(task) = core.durable.tasks.get(id) else {
-        return Vec::new();
-    };
-    let (Some(group), Some(executor)) = (task.launch.group, &task.launch.executor) else {
-        return Vec::new();
-    };
-    let mut ids = core.live_tasks_of(executor);
-    ids.retain(|other| core.group_of(other) == Some(group));
-    ids
-}
-
 /// Checkpoints a task group, and starts it if its executor is ready; otherwise the group waits for the executor.
 pub(super) fn launch(
     core: &mut Core,
@@ -70,16 +57,7 @@ pub(super) fn launch(
     let parent = instance
         .filter(|instance| instance.built_in)
         .map(|instance| instance.container);
-    // Only a built-in executor is ever `Ready`. A framework's own executor subscribes instead, and starts the tasks
-    // that are handed over to it. The phase is read here because `instance` borrows `core`, which is changed below.
-    let is_built_in_and_ready = instance.is_some_and(|it| it.phase == ExecutorPhase::Ready);
-    let defect = members.iter().find_map(|member| {
-        let defect = member.defect.as_ref()?;
-        Some(format!(
-            "Task '{}' of the group is invalid: {defect}",
-            member.id.key.task
-        ))
-    });
+    let defect = first_defect(&members);
 
     // Even a group that cannot run is recorded, so that its tasks can be ended with status updates below.
     let mut ids = Vec::new();
@@ -118,7 +96,26 @@ pub(super) fn launch(
             );
         }
         executors::end_if_idle(core, executor, cx);
-    } else if !executors::takes_tasks(core, executor) {
+    } else {
+        start_or_queue(core, executor, ids, cx);
+    }
+}
+
+/// The reason why this agent cannot run the group, if there is one.
+fn first_defect(members: &[GroupMember]) -> Option<String> {
+    members.iter().find_map(|member| {
+        let defect = member.defect.as_ref()?;
+        let task = &member.id.key.task;
+        Some(format!("Task '{task}' of the group is invalid: {defect}"))
+    })
+}
+
+/// Prepares the tasks of a valid group in a built-in executor, or hands them over to a framework's own. They wait if the
+/// executor is still starting, and end if it is ending.
+fn start_or_queue(core: &mut Core, executor: &InstanceId, ids: Vec<LaunchId>, cx: &mut Cx<'_>) {
+    let instance = core.durable.executors.get(executor);
+    let is_built_in_and_ready = instance.is_some_and(|it| it.phase == ExecutorPhase::Ready);
+    if !executors::takes_tasks(core, executor) {
         for id in &ids {
             core.queue_status_update(id, update_draft::executor_terminated(), cx);
         }
@@ -182,4 +179,17 @@ pub(super) fn handle_newly_ended_tasks(core: &mut Core, cx: &mut Cx<'_>) {
             executors::end_if_idle(core, &executor, cx);
         }
     }
+}
+
+/// The tasks in the group of `id` that have not ended, `id` included, in the order of their launches.
+fn live_tasks_in_group(core: &Core, id: &LaunchId) -> Vec<LaunchId> {
+    let Some(task) = core.durable.tasks.get(id) else {
+        return Vec::new();
+    };
+    let (Some(group), Some(executor)) = (task.launch.group, &task.launch.executor) else {
+        return Vec::new();
+    };
+    let mut ids = core.live_tasks_of(executor);
+    ids.retain(|other| core.group_of(other) == Some(group));
+    ids
 }
