@@ -45,22 +45,10 @@ impl Catalog {
         let previous_state = std::mem::replace(&mut self.state, state.clone());
         self.awaits_agents_after_restore = restore::awaits_agents(state);
         let mut runs_to_check_for_orphans = BTreeSet::new();
-        for Difference { before, after } in state.documents_since(&previous_state) {
-            if let Some(document) = after.or(before)
-                && let Some(key) = DocumentKey::parse(&document.key)
-            {
-                // The charge of a run is read from the catalog, so the old one is subtracted before the change.
-                self.store_usage.subtract(
-                    Owner::from_document(before),
-                    self.charged_size(&key, before),
-                );
-                self.unreadable.remove(&document.key);
-                self.document_changed(key.clone(), after.map(|it| &**it));
-                self.store_usage
-                    .add(Owner::from_document(after), self.charged_size(&key, after));
-                if is_restored && let DocumentKey::Run(run) = key {
-                    runs_to_check_for_orphans.insert(run);
-                }
+        for change in state.documents_since(&previous_state) {
+            let key = self.replace_document(change);
+            if is_restored && let Some(DocumentKey::Run(run)) = key {
+                runs_to_check_for_orphans.insert(run);
             }
         }
         state
@@ -80,6 +68,22 @@ impl Catalog {
         for key in runs_to_check_for_orphans {
             self.index_orphans(key);
         }
+    }
+
+    /// Updates the indexes and the charged space. Returns the key of the document, if it is one of jobs.
+    fn replace_document(&mut self, change: Difference<'_, Document>) -> Option<DocumentKey> {
+        let Difference { before, after } = change;
+        let document = after.or(before)?;
+        let key = DocumentKey::parse(&document.key)?;
+        // The charge of a run is read from the catalog, so the old one is subtracted before the change.
+        let old_size = self.charged_size(&key, before);
+        self.store_usage
+            .subtract(Owner::from_document(before), old_size);
+        self.unreadable.remove(&document.key);
+        self.document_changed(key.clone(), after.map(|it| &**it));
+        let new_size = self.charged_size(&key, after);
+        self.store_usage.add(Owner::from_document(after), new_size);
+        Some(key)
     }
 
     /// The store space that a document is charged, including what an unfinished run has reserved.
