@@ -28,6 +28,77 @@ const REFUSAL_PAUSE: DurationMs = DurationMs::from_secs(30);
 /// The digest that identifies a class of runs.
 pub(super) type ClassDigest = u64;
 
+/// The runs to offer to `peer`, grouped by class.
+pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<RunKey>)> {
+    let catalog = view.catalog;
+    let now = view.reader.now;
+    let mut movable: Vec<&Run> = catalog
+        .runs_naming_peers()
+        .filter(|run| is_movable(catalog, run))
+        .collect();
+    movable.sort_by_key(|run| (Reverse(run.priority), run.creation_order()));
+    let mut home_room = HomeRoom::new(view);
+    let mut classes = RunsByClass::default();
+    for run in movable {
+        let Some(definition) = catalog.definition_of(run) else {
+            continue;
+        };
+        let clusters = &definition.job.run.clusters;
+        let class = class_of(definition, run);
+        let tries_home_first = prefers_home(definition, peer)
+            && !home_room.is_full_for(class)
+            && now.since(waiting_since(catalog, run)) < START_TIMEOUT;
+        if tries_home_first && home_room.try_take(run, definition, class) {
+            continue;
+        }
+        // Checked only now, because a run that names only other peers takes room at home too.
+        let names_peer = clusters.iter().any(|name| name == peer);
+        if names_peer && !was_just_refused(run, peer, now) && view.may_send_to_peer(definition) {
+            classes.push(class, run.key.clone());
+        }
+    }
+    classes.in_order
+}
+
+/// The resources that the home has left for runs that could also move to a peer.
+struct HomeRoom<'v, 'a> {
+    view: &'v View<'a>,
+    /// Built when the first run needs it.
+    trial: Option<RoomTrial<'v, 'a>>,
+    /// The classes of which a run has found no room. Their later runs need the same, so trying them is useless.
+    full_classes: BTreeSet<ClassDigest>,
+}
+
+impl<'v, 'a> HomeRoom<'v, 'a> {
+    fn new(view: &'v View<'a>) -> Self {
+        Self {
+            view,
+            trial: None,
+            full_classes: BTreeSet::new(),
+        }
+    }
+
+    fn is_full_for(&self, class: ClassDigest) -> bool {
+        self.full_classes.contains(&class)
+    }
+
+    /// Takes the room of a run. Returns false if it does not fit, or may not launch at home.
+    fn try_take(&mut self, run: &Run, definition: &'a Definition, class: ClassDigest) -> bool {
+        let view = self.view;
+        // Runs that name no peer or have started cannot move, so the trial gives them their room first.
+        let cannot_move = |other: &Run| other.peer_route.is_none() || other.started.is_some();
+        let trial = self
+            .trial
+            .get_or_insert_with(|| RoomTrial::new(view, &cannot_move));
+        let is_allowed = view.launch_obstacle(run, definition).is_none();
+        let can_start = is_allowed && trial.try_take_room(definition);
+        if !can_start {
+            self.full_classes.insert(class);
+        }
+        can_start
+    }
+}
+
 /// Runs grouped by class, with the classes in the order of their first runs.
 #[derive(Default)]
 struct RunsByClass {
@@ -45,51 +116,6 @@ impl RunsByClass {
             self.in_order.push((class, vec![run]));
         }
     }
-}
-
-/// The runs to offer to `peer`, grouped by class.
-///
-/// Each movable run goes through two steps, in the order of priority. First, a run that prefers its home is tried
-/// there, and is left out if it fits. Then a remaining run is added to its class, provided that it may go to `peer`.
-pub(super) fn candidates(view: &View<'_>, peer: &str) -> Vec<(ClassDigest, Vec<RunKey>)> {
-    let catalog = view.catalog;
-    let now = view.reader.now;
-    let mut movable: Vec<&Run> = catalog
-        .runs_naming_peers()
-        .filter(|run| is_movable(catalog, run))
-        .collect();
-    movable.sort_by_key(|run| (Reverse(run.priority), run.creation_order()));
-    // The trial is built only when the first run needs it.
-    let mut home_trial = None;
-    let mut classes_full_at_home = BTreeSet::new();
-    let mut classes = RunsByClass::default();
-    for run in movable {
-        let Some(definition) = catalog.definition_of(run) else {
-            continue;
-        };
-        let clusters = &definition.job.run.clusters;
-        let class = class_of(definition, run);
-        let tries_home_first = prefers_home(definition, peer)
-            && !classes_full_at_home.contains(&class)
-            && now.since(waiting_since(catalog, run)) < START_TIMEOUT;
-        if tries_home_first {
-            // Runs that name no peer or have started cannot move, so the trial gives them their room first.
-            let cannot_move = |other: &Run| other.peer_route.is_none() || other.started.is_some();
-            let trial = home_trial.get_or_insert_with(|| RoomTrial::new(view, &cannot_move));
-            let is_allowed_at_home = view.launch_obstacle(run, definition).is_none();
-            if is_allowed_at_home && trial.try_take_room(definition) {
-                continue;
-            }
-            // The later runs of this class need the same, so they are not tried at home.
-            classes_full_at_home.insert(class);
-        }
-        // Checked only now, because a run that names only other peers takes room at home too.
-        let names_peer = clusters.iter().any(|name| name == peer);
-        if names_peer && !was_just_refused(run, peer, now) && view.may_send_to_peer(definition) {
-            classes.push(class, run.key.clone());
-        }
-    }
-    classes.in_order
 }
 
 /// Whether a job lists its home before `peer` in `clusters`, which is in the order of preference.

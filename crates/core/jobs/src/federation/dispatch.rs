@@ -63,10 +63,6 @@ pub enum ExchangeError {
 
 impl Dispatcher {
     /// Returns the next request for a peer, or `None` if no request is due. The view must be of a committed state.
-    ///
-    /// A request is due if runs are placed at the peer, if the peer or its outbox is out of date, if waiting runs could
-    /// be sent to the peer, or if the peer has just refused a run. This method also drops the probe results that are no
-    /// longer needed, and notes when the wait for a response begins.
     pub fn prepare(&mut self, view: &View<'_>, home: &str, peer: &str) -> Option<Exchange> {
         let memory = self.peers.entry(peer.to_owned()).or_default();
         let last_probe_time = |class: ClassDigest| Some(memory.probes.get(&class)?.at);
@@ -77,27 +73,12 @@ impl Dispatcher {
             .iter()
             .filter_map(|(class, _)| memory.probes.remove_entry(class))
             .collect();
-
-        // The request is built. The rest of this method decides whether there is a reason to send it.
         let has_placements = view.catalog.placed_runs(peer).next().is_some();
         if has_placements {
             memory.knows_all_placements_ended = false;
         }
-        // Even without runs, the peer must learn that its last placement has ended, and a stored
-        // error is cleared only by a response.
-        let outbox = view.catalog.outboxes.get(peer);
-        let needs_sync = outbox.is_some_and(|outbox| {
-            !memory.knows_all_placements_ended || outbox.request_error.is_some()
-        });
-        // When the peer refuses a run, the turn may pass to the home. The run starts there only after `writes` has set
-        // its `may_start_at_home`. The leader calls `writes` only after an exchange, so one more request is needed.
-        let has_refused_run = || {
-            view.catalog
-                .runs_naming_peers()
-                .any(|run| was_just_refused(run, peer, view.reader.now))
-        };
         let has_runs_to_send = !exchange.candidates.is_empty();
-        let is_due = has_placements || needs_sync || has_runs_to_send || has_refused_run();
+        let is_due = has_placements || has_runs_to_send || memory.needs_follow_up(view, peer);
         if !is_due {
             memory.unanswered_since = None;
             return None;
@@ -192,5 +173,22 @@ impl Dispatcher {
             }
         }
         false
+    }
+}
+
+impl PeerMemory {
+    /// Whether earlier exchanges make another one necessary, even without runs in the peer or for it.
+    fn needs_follow_up(&self, view: &View<'_>, peer: &str) -> bool {
+        // The peer must learn that its last placement has ended, and a stored error is cleared only by a response.
+        if let Some(outbox) = view.catalog.outboxes.get(peer)
+            && (!self.knows_all_placements_ended || outbox.request_error.is_some())
+        {
+            return true;
+        }
+        // After a refusal the turn may pass to the home. Only `Dispatcher::writes` lets the run start there, and the
+        // leader calls that only after an exchange.
+        view.catalog
+            .runs_naming_peers()
+            .any(|run| was_just_refused(run, peer, view.reader.now))
     }
 }

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use regency_api::jobs::Submission;
+use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::pattern::PatternBudget;
 use regency_workload::store::StoreSize;
 use regency_workload::template::Environment;
@@ -84,23 +85,9 @@ impl GuestJob {
         cx: Context<'_>,
         patterns: &mut PatternBudget,
     ) -> Result<Self, Error> {
-        // Step 1: parse the job, and give it the id and the lifetime of a guest's job.
-        let mut job = spec::read(&template.job, cx.defaults)?;
-        let has_fields_of_home = !job.schedules.is_empty()
-            || !job.dependencies.is_empty()
-            || !job.run.clusters.is_empty();
-        if has_fields_of_home {
-            return Err(Error::invalid(
-                "/",
-                "schedules, dependencies and clusters stay at home",
-            ));
-        }
-        patterns.charge(&job.run.placement.rules(), "/run/placement/constraints")?;
-        job.id = guest_job_id(&job, home, template.author.as_deref())?;
-        job.run.remove_after_seconds = Some(JOB_LIFETIME_SECONDS);
+        let job = parse_job(&template, home, cx, patterns)?;
 
-        // Step 2: check the submitter's rights. `authorize` always checks the author of a definition, so it is given a
-        // definition that names the submitter as its author.
+        // `authorize` checks the author of a definition. To check the submitter, that principal is named as the author.
         let mut definition = Definition {
             job,
             author: template.submitter.clone(),
@@ -109,34 +96,28 @@ impl GuestJob {
         (view.reader.authorize)(&definition)?;
         definition.author = template.author;
 
-        // Step 3: apply the checks for a job that is defined in this cluster. They are methods of `RequestPlanner`, so
-        // a temporary planner is created, whose writes are discarded. It needs `Rights` that name the author, which
-        // `guest` provides.
         let mut guest = Self {
             definition,
             submitter: template.submitter,
             has_acls: cx.rights.has_acls(),
         };
-        let mut dry_run = RequestPlanner::new(
-            view.catalog,
-            Context {
-                rights: &guest,
-                ..cx
-            },
-            None,
-        );
-        dry_run.check_job(&JobGraph::from_catalog(view.catalog), &guest.definition.job)?;
-
-        // Step 4: resolve the upstreams, which are the ports of the apps that the job connects to. They are needed
-        // before the job is stored, since only agents that forward those ports can run it.
-        let upstreams = dry_run.bind_upstreams(&guest.definition.job)?;
-        // The planner borrows `guest`, which could otherwise not be changed.
-        drop(dry_run);
-        guest.definition.upstreams = upstreams;
-
-        // Step 5: check the author's rights, now that the definition is complete.
+        guest.definition.upstreams = guest.check_and_bind_upstreams(view, cx)?;
         guest.check_launch(view)?;
         Ok(guest)
+    }
+
+    /// Applies the checks for a job that is defined in this cluster, and resolves the ports of the apps that it connects
+    /// to. Those are needed before the job is stored, since only agents that forward them can run it.
+    fn check_and_bind_upstreams(
+        &self,
+        view: &View<'_>,
+        cx: Context<'_>,
+    ) -> Result<BoundUpstreams, Error> {
+        let job = &self.definition.job;
+        let as_author = Context { rights: self, ..cx };
+        let mut dry_run = RequestPlanner::new(view.catalog, as_author, None);
+        dry_run.check_job(&JobGraph::from_catalog(view.catalog), job)?;
+        dry_run.bind_upstreams(job)
     }
 
     /// Checks that the author has the rights and secrets that the job needs here. Some pools of resources charge
@@ -159,12 +140,23 @@ impl GuestJob {
         id: PlacementId,
         start: &StartOrder,
     ) -> Result<(), Error> {
-        let job = &self.definition.job;
-        self.check(start)?;
-
-        // Create the run as if it had been submitted here. One planner serves all jobs in the home's request, so it
-        // first has to be switched to this job's author.
+        self.check_order(start)?;
+        // One planner serves all jobs in the home's request, so it has to be switched to this job's author.
         planner.cx.rights = self;
+        let mut run = self.create_run(planner, id, start)?;
+        self.check_store_room(planner, &run)?;
+        run.version = self.store(planner)?.version;
+        planner.draft.put_run(run);
+        Ok(())
+    }
+
+    /// Creates the run as if it had been submitted here, and adjusts it to the home's order.
+    fn create_run(
+        &self,
+        planner: &RequestPlanner<'_>,
+        id: PlacementId,
+        start: &StartOrder,
+    ) -> Result<Run, Error> {
         let submission = Submission {
             priority: Some(start.priority),
             ..Submission::default()
@@ -177,8 +169,7 @@ impl GuestJob {
         // The factory creates one run for each job, and was given one job.
         let mut run = run_factory.create_runs(&planner.draft).remove(0);
 
-        // Adjust the run to the home's order. A job's tasks are numbered by indexes. A new run has all of them pending,
-        // but the home may request only some.
+        // A new run has the indexes of all its tasks pending, but the home may request only some.
         let omits_indexes = start.indexes != run.pending;
         run.selection = omits_indexes.then(|| start.indexes.clone());
         run.pending = start.indexes.clone();
@@ -186,13 +177,16 @@ impl GuestJob {
         run.guest_placement = Some(id);
         // This updates `reserved_bytes`, the space in the job store to which the adjusted run may grow before it ends.
         run.set_definition_and_reserve(&self.definition, run.limits);
+        Ok(run)
+    }
 
-        // The job store must have room before anything is added to the draft. Up to three documents are written: the
-        // run, its job and the job's record. As an estimate, each counts as large as the job's JSON.
+    fn check_store_room(&self, planner: &RequestPlanner<'_>, run: &Run) -> Result<(), Error> {
+        // Up to three documents are written: the run, its job and the job's record. As an estimate, each counts as large
+        // as the job's JSON.
         let n_documents = 3;
         let size = StoreSize::new(
             n_documents,
-            run.reserved_bytes + n_documents * json_bytes(job),
+            run.reserved_bytes + n_documents * json_bytes(&self.definition.job),
         );
         if !planner.draft.has_room(
             planner.cx.limits,
@@ -202,13 +196,11 @@ impl GuestJob {
         ) {
             return Err(Error::Forbidden("its job store is full".to_owned()));
         }
-        run.version = self.store(planner)?.version;
-        planner.draft.put_run(run);
         Ok(())
     }
 
     /// Checks the variables and indexes that the home has sent for one run.
-    fn check(&self, start: &StartOrder) -> Result<(), Error> {
+    fn check_order(&self, start: &StartOrder) -> Result<(), Error> {
         let job = &self.definition.job;
         let mut violations = Violations::default();
         Environment::from(start.env.clone()).validate(&mut violations);
@@ -247,6 +239,28 @@ impl GuestJob {
             planner.definitions.last().expect("it was just written"),
         ))
     }
+}
+
+/// Parses the job of a template, and gives it the id and the lifetime of a guest's job.
+fn parse_job(
+    template: &JobTemplate,
+    home: &str,
+    cx: Context<'_>,
+    patterns: &mut PatternBudget,
+) -> Result<spec::JobSpec, Error> {
+    let mut job = spec::read(&template.job, cx.defaults)?;
+    let has_fields_of_home =
+        !job.schedules.is_empty() || !job.dependencies.is_empty() || !job.run.clusters.is_empty();
+    if has_fields_of_home {
+        return Err(Error::invalid(
+            "/",
+            "schedules, dependencies and clusters stay at home",
+        ));
+    }
+    patterns.charge(&job.run.placement.rules(), "/run/placement/constraints")?;
+    job.id = guest_job_id(&job, home, template.author.as_deref())?;
+    job.run.remove_after_seconds = Some(JOB_LIFETIME_SECONDS);
+    Ok(job)
 }
 
 /// The id `peer.HOME.JOB.DIGEST` under which a job of `home` is stored here.

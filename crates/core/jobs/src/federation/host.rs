@@ -6,9 +6,7 @@
 //! now. This file checks such a request and builds the response.
 //!
 //! The peer records in an *inbox* which placement numbers have arrived, so that a repeated request starts no run twice.
-//! A cluster's *epoch* changes when it is restored from a backup, and placement numbers are unique only while the
-//! epochs of both clusters stay the same. The peer therefore keeps one inbox for each pair of epochs. The home no
-//! longer follows the guests in older inboxes: they are *abandoned*.
+//! A cluster's *epoch* changes when it is restored from a backup.
 
 use std::collections::BTreeMap;
 
@@ -17,16 +15,15 @@ use regency_workload::Error;
 use regency_workload::pattern::PatternBudget;
 
 use super::guest::GuestJob;
+use super::inboxes::HomeInboxes;
 use super::message::{JobTemplate, PROBES_MAX, PeerRequest, PeerResponse};
-use super::record::{ClusterPair, Inbox, PlacementId};
+use super::record::ClusterPair;
 use super::session::RequestSession;
 use crate::Catalog;
 use crate::document::DocumentKey;
 use crate::request::{Context, RequestPlanner};
 use crate::view::{Reader, View};
 
-/// The inboxes that are kept of one home. Each restore of either cluster adds one.
-const INBOXES_MAX: usize = 32;
 /// The maximum number of job definitions in a request. A regular home stays below it.
 const TEMPLATES_MAX: usize = 2_000;
 
@@ -59,55 +56,24 @@ impl GuestHost<'_> {
         // Probes need the agents indexed, even in a cluster without jobs.
         catalog.advance_even_without_jobs(self.cx.state);
         self.check(&catalog, request)?;
-
-        // Validate the job definitions. Each has its own result, so an invalid one does not fail the whole request.
-        let view = View::new(&catalog, self.reader);
-        let mut patterns = PatternBudget::default();
-        let read_job = |template| {
-            GuestJob::read(
-                self.with_local_principals(template),
-                self.home,
-                &view,
-                self.cx,
-                &mut patterns,
-            )
-        };
-        let jobs: Vec<_> = request.templates.iter().map(read_job).collect();
-
-        // Take the inbox of the current epochs out of this home's list, which then holds only those of other epochs.
-        let current_epochs = ClusterPair {
+        let jobs = self.read_jobs(&catalog, &request.templates);
+        let current_pair = ClusterPair {
             peer_epoch: catalog.restore_epoch(),
             ..request.pair.clone()
         };
-        let mut inboxes = catalog.inboxes.get(self.home).cloned().unwrap_or_default();
-        let existing_inbox = inboxes
-            .extract_if(.., |it| it.pair == current_epochs)
-            .next();
-        // The first request after a restore stores its inbox even if that is empty. Otherwise the guests of a restored
-        // home would not be reported as abandoned, since they are recognized by the existence of a newer inbox.
-        let is_first_after_restore = existing_inbox.is_none() && !inboxes.is_empty();
-        let inbox_before = existing_inbox.unwrap_or(Inbox {
-            pair: current_epochs,
-            ..Inbox::default()
-        });
-
-        // Execute the orders and answer the probes.
+        let inboxes = HomeInboxes::read(&catalog, self.home, current_pair);
         let mut session = RequestSession {
             view: View::new(&catalog, self.reader),
             jobs: &jobs,
             planner: RequestPlanner::new(&catalog, self.cx, None),
-            inbox: inbox_before.clone(),
+            inbox: inboxes.current(),
             guests_max: self.guests_max,
-            n_abandoned: inboxes
-                .iter()
-                .map(|inbox| n_unfinished(&catalog, inbox))
-                .sum(),
+            n_abandoned: inboxes.n_abandoned_guests(&catalog),
             accepted: Vec::new(),
         };
-        // The two pairs can differ only in this cluster's epoch. If they do, the orders were meant for this cluster as
-        // it was before a restore, so they are ignored. The home learns the new epoch from the response.
-        let home_knows_current_epoch = inbox_before.pair == request.pair;
-        let reports = if home_knows_current_epoch {
+        // Orders that were meant for this cluster as it was before a restore are ignored. The home learns the new epoch
+        // from the response.
+        let reports = if request.pair.peer_epoch == catalog.restore_epoch() {
             session.execute_orders(request)
         } else {
             BTreeMap::new()
@@ -118,16 +84,7 @@ impl GuestHost<'_> {
             reports,
             probe_answers: session.answer_probes(request),
         };
-
-        // Put the inbox back as the newest of the list, drop the oldest beyond the limit, and store the list.
-        if session.inbox != inbox_before || is_first_after_restore {
-            inboxes.push(session.inbox);
-            inboxes.drain(..inboxes.len().saturating_sub(INBOXES_MAX));
-            session
-                .planner
-                .draft
-                .put(DocumentKey::Inbox(self.home.to_owned()), &inboxes, None);
-        }
+        inboxes.store(session.inbox, &mut session.planner.draft);
         Ok((response, session.planner.into_writes()))
     }
 
@@ -161,6 +118,21 @@ impl GuestHost<'_> {
         }
     }
 
+    /// Validates the job definitions. Each has its own result, so an invalid one does not fail the whole request.
+    fn read_jobs(
+        &self,
+        catalog: &Catalog,
+        templates: &[JobTemplate],
+    ) -> Vec<Result<GuestJob, Error>> {
+        let view = View::new(catalog, self.reader);
+        let mut patterns = PatternBudget::default();
+        templates
+            .iter()
+            .map(|template| self.with_local_principals(template))
+            .map(|template| GuestJob::read(template, self.home, &view, self.cx, &mut patterns))
+            .collect()
+    }
+
     fn with_local_principals(&self, template: &JobTemplate) -> JobTemplate {
         JobTemplate {
             job: template.job.clone(),
@@ -168,15 +140,4 @@ impl GuestHost<'_> {
             submitter: (self.principal_of)(template.submitter.as_deref()),
         }
     }
-}
-
-/// The number of guests in an inbox that have not ended.
-fn n_unfinished(catalog: &Catalog, inbox: &Inbox) -> usize {
-    let ids = inbox.open.iter().map(|number| PlacementId {
-        pair: inbox.pair.clone(),
-        number: *number,
-    });
-    ids.filter_map(|id| catalog.runs.get(catalog.guests.get(&id)?))
-        .filter(|run| run.end.is_none())
-        .count()
 }

@@ -7,6 +7,7 @@
 
 use regency_types::ClusterTime;
 use regency_workload::store::StoreSize;
+use regency_workload::template::Labels;
 
 use super::message::{GuestEnd, GuestProgress, PeerRequest, PeerResponse, PlacementReport};
 use super::plausibility::is_plausible;
@@ -89,16 +90,8 @@ fn copy_progress(
     for attempt in progress.recent_attempts {
         run.add_to_history(shortened(attempt));
     }
-
-    // Outputs are the values that a run passes to the runs that depend on it. A local task writes them as lines to the
-    // file `$REGENCY_OUTPUT`. The peer's outputs are put into the same form, so that they pass the same checks.
-    let lines: String = progress
-        .outputs
-        .iter()
-        .map(|(name, value)| format!("{name}={value}\n"))
-        .collect();
     let mut end = progress.end;
-    if let Err(error) = outputs::record(run, lines.as_bytes()) {
+    if let Err(error) = record_outputs(run, &progress.outputs) {
         // A guest that is still running must be stopped. One that has ended counts as failed, whatever it reported.
         let error = error.to_string();
         run.request_stop(Outcome::Failed, &error);
@@ -126,6 +119,16 @@ fn copy_progress(
         running: progress.running,
         ..placement.clone()
     }
+}
+
+/// Stores the values that a run passes to the runs that depend on it. They are put into the form in which a local task
+/// writes them to the file `$REGENCY_OUTPUT`, so that they pass the same checks.
+fn record_outputs(run: &mut Run, values: &Labels) -> Result<(), outputs::OutputError> {
+    let lines: String = values
+        .iter()
+        .map(|(name, value)| format!("{name}={value}\n"))
+        .collect();
+    outputs::record(run, lines.as_bytes())
 }
 
 /// Ends a run whose guest has ended.

@@ -26,6 +26,7 @@
 //! | `status` | home | the state and the reasons that users see |
 //! | `give_up` | home | the operator's way out of an unknown placement |
 //! | `host` | peer | the response to a request |
+//! | `inboxes` | peer | the record of the placements that have arrived |
 //! | `guest` | peer | the jobs and runs of guests |
 //! | `session` | peer | the execution of orders and probes |
 //! | `guest_report` | peer | the report on a guest's progress |
@@ -36,6 +37,7 @@ mod give_up;
 mod guest;
 mod guest_report;
 mod host;
+mod inboxes;
 mod message;
 mod mirror;
 mod names;

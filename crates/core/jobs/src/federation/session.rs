@@ -9,8 +9,8 @@
 //! - *Templates*, the job definitions to which start orders and probes refer by index.
 //!
 //! This cluster stores an *inbox* for the home, with the highest number seen and the *open* numbers: those that were
-//! accepted, and whose end the home has not recorded yet. Any other number up to the highest is refused, so a late or
-//! repeated request starts nothing twice.
+//! accepted, and whose end the home has not recorded yet. If the highest is 7, a start order for 8 creates a guest. A
+//! repeated order for 7 gets a report on the existing guest. A late order for 6, which never arrived before, is refused.
 //!
 //! Each report on a guest's progress has a *revision*. An order carries the revision of the last report that the home
 //! has stored, so that the same report is not sent again.
