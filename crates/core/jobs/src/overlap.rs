@@ -12,10 +12,12 @@
 //! - `overlapping_orphan` looks for *orphans*: live tasks that the backup does not know.
 //! - `rival_with_tasks` looks for known runs that already have tasks, even if they were created later.
 
+use std::collections::BTreeSet;
+
 use crate::run::Run;
 use crate::spec::ConcurrencyPolicy;
 use crate::workflow::JobGraph;
-use crate::{Catalog, RunKey};
+use crate::{Catalog, JobId, RunKey};
 
 /// The earlier unfinished run that an exclusive run waits for. A run of a removed job with the same
 /// id counts too, while it is being stopped.
@@ -46,23 +48,36 @@ pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey>
     }
     // These are all jobs of the workflow, including those that were not started together with `run`.
     let workflow_jobs = JobGraph::from_catalog(catalog).workflow_of_runs(&run.key.id);
-    let jobs = || workflow_jobs.iter().copied();
-    // FORBID creates no scheduled run while the workflow has an orphan. But an orphan is unknown until its agent
-    // reports it, and by then the run may exist. So a scheduled run waits here even if it is not exclusive. A run that
-    // a user started is exempt for its first launch, but waits before later ones, such as a retry. That run has no
-    // schedule of its own, so the policies of all schedules of the workflow are consulted.
-    let has_forbid_policy = jobs()
-        .filter_map(|job| catalog.definition(job))
-        .flat_map(|it| &it.job.schedules)
-        .any(|it| it.concurrency_policy == ConcurrencyPolicy::Forbid);
-    let is_scheduled = run.origin.due.is_some();
-    let has_launched_before = run.launches > 0;
-    let must_run_alone =
-        run.origin.is_exclusive || (has_forbid_policy && (is_scheduled || has_launched_before));
-    if !must_run_alone {
+    if !waits_for_orphans_of_workflow(catalog, run, &workflow_jobs) {
         return None;
     }
-    jobs().find_map(|job| catalog.oldest_run_with_orphans(job))
+    workflow_jobs
+        .into_iter()
+        .find_map(|job| catalog.oldest_run_with_orphans(job))
+}
+
+/// Whether `run` must wait while any job of its workflow has orphans.
+///
+/// FORBID creates no run while there is an orphan. But an orphan is unknown until its agent reports it, and by then the
+/// run may exist. So FORBID makes a run wait here even if it is not exclusive.
+fn waits_for_orphans_of_workflow(
+    catalog: &Catalog,
+    run: &Run,
+    workflow_jobs: &BTreeSet<&JobId>,
+) -> bool {
+    if run.origin.is_exclusive {
+        return true;
+    }
+    let is_started_by_user = run.origin.due.is_none();
+    if is_started_by_user && run.launches == 0 {
+        return false;
+    }
+    // All schedules count, because a run that a user started has none of its own.
+    workflow_jobs
+        .iter()
+        .filter_map(|job| catalog.definition(job))
+        .flat_map(|it| &it.job.schedules)
+        .any(|it| it.concurrency_policy == ConcurrencyPolicy::Forbid)
 }
 
 /// The *rivals* of `run`: the unfinished runs from other starts of its workflow, provided that both they and `run`
@@ -71,13 +86,7 @@ pub(crate) fn rivals_after_restore<'a>(
     catalog: &'a Catalog,
     run: &'a Run,
 ) -> impl Iterator<Item = &'a Run> {
-    // The run of an orphan may be unknown. Here both runs are stored, so each is judged by its own schedule.
-    // For a run of a backfill, `is_exclusive` already reflects the policy at the time of the request.
-    let forbids_overlap = |run: &Run| {
-        run.origin.is_exclusive
-            || (!run.origin.is_backfill && policy(catalog, run) == Some(ConcurrencyPolicy::Forbid))
-    };
-    let may_have_rivals = catalog.is_restored() && forbids_overlap(run);
+    let may_have_rivals = catalog.is_restored() && forbids_overlap(catalog, run);
     let runs_started_together = may_have_rivals
         .then(|| catalog.workflow_runs(&run.key.id))
         .into_iter()
@@ -85,7 +94,7 @@ pub(crate) fn rivals_after_restore<'a>(
     let unfinished = runs_started_together.flat_map(|it| catalog.unfinished_runs(&it.key.job));
     unfinished
         .map(|it| &**it)
-        .filter(move |it| it.key.id != run.key.id && forbids_overlap(it))
+        .filter(move |it| it.key.id != run.key.id && forbids_overlap(catalog, it))
 }
 
 /// A rival of `run` that has tasks in this cluster, or may have some in a peer cluster to which it was handed.
@@ -102,6 +111,15 @@ pub(crate) fn rival_with_tasks(catalog: &Catalog, run: &Run) -> Option<RunKey> {
     let other = rivals_after_restore(catalog, run)
         .find(|it| it.may_have_tasks() || has_live_task_in_cluster(&it.key))?;
     Some(other.key.clone())
+}
+
+/// Whether the schedule that started a run forbids it to overlap with others.
+fn forbids_overlap(catalog: &Catalog, run: &Run) -> bool {
+    if run.origin.is_backfill {
+        // This reflects the policy at the time of the request.
+        return run.origin.is_exclusive;
+    }
+    run.origin.is_exclusive || policy(catalog, run) == Some(ConcurrencyPolicy::Forbid)
 }
 
 /// The concurrency policy of the schedule that started a run.

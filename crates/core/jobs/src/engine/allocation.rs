@@ -24,34 +24,6 @@ use crate::draft::Draft;
 /// The number of tasks after which a round launches no further run. The last run may exceed it.
 const LAUNCHES_MAX: usize = 256;
 
-/// The size of the launches of a round so far.
-#[derive(Default)]
-struct LaunchTotals {
-    n_tasks: usize,
-    bytes: usize,
-}
-
-impl LaunchTotals {
-    /// Whether the round's log entry takes no more launches. The size limit of one task also serves as
-    /// the budget for all of them.
-    fn is_full(&self, draft: &Draft<'_>) -> bool {
-        self.n_tasks >= LAUNCHES_MAX || self.bytes >= TASK_BYTES_MAX || draft.is_full()
-    }
-
-    fn add(&mut self, accepts: &[Call]) {
-        for call in accepts {
-            if let Call::Accept(accept) = call {
-                self.n_tasks += accept.tasks.len();
-                self.bytes += accept
-                    .tasks
-                    .iter()
-                    .map(prost::Message::encoded_len)
-                    .sum::<usize>();
-            }
-        }
-    }
-}
-
 impl Engine {
     /// Revives the roles in which runs wait, and answers the offers.
     pub(super) fn answer_offers(
@@ -72,38 +44,25 @@ impl Engine {
         if skips_launches || sets_roles || framework.offers.is_empty() {
             return;
         }
-        let mut launches = LaunchTotals::default();
-        self.launch_claims(inputs, draft, round, &mut launches);
-        let offers = inputs
-            .assignments
-            .offers_of(&inputs.catalog.state, framework);
-        let mut unused = offers.unowned;
-        for (owner, ids) in offers.by_owner {
-            if launches.is_full(draft) {
-                break;
-            }
-            let Some(key) = RunKey::from_owner(owner.as_str()) else {
-                unused.extend(ids);
-                continue;
-            };
-            let declined =
-                self.launch_on_assigned_offers(inputs, key, &ids, draft, round, &mut launches);
-            unused.extend(declined);
-        }
+        let mut batch = LaunchBatch::default();
+        let releases = self.launch_claims(inputs, draft, &mut batch);
+        let unused = self.launch_on_assigned_offers(inputs, framework, draft, &mut batch);
+        round.atomic_calls.extend(batch.accepts);
+        round.claims.extend(releases);
         if !unused.is_empty() {
             round.calls.push(Call::Decline(unused));
         }
     }
 
-    /// Launches the runs whose claims are offered whole, and releases those claims.
+    /// Launches the runs whose claims are offered whole. Returns the releases of those claims.
     fn launch_claims(
         &mut self,
         inputs: Inputs<'_>,
         draft: &mut Draft<'_>,
-        round: &mut Round,
-        launches: &mut LaunchTotals,
-    ) {
+        batch: &mut LaunchBatch,
+    ) -> Vec<ClaimChange> {
         let catalog = inputs.catalog;
+        let mut releases = Vec::new();
         let claims = catalog.state.claims();
         for claim in claims.filter(|it| framework::JOBS.has_id(it.framework.as_str())) {
             let is_offered_whole = catalog.state.unoffered_parts(claim).next().is_none();
@@ -113,80 +72,112 @@ impl Engine {
             let Some(key) = RunKey::from_owner(&claim.owner) else {
                 continue;
             };
-            if launches.is_full(draft) {
+            if batch.is_full(draft) {
                 break;
             }
-            let mut offered = offers::merge(
-                &catalog.state,
-                &catalog.hosts,
-                claim.offers(),
-                inputs.is_attached,
-            );
-            let has_launched =
-                self.try_launch(inputs, &key, OfferSource::Claim, &mut offered, draft);
-            if has_launched {
-                // The offers that were not used are declined by a later round.
-                let (accepts, _) = offers::into_accepts_and_unused(offered);
-                launches.add(&accepts);
-                round.atomic_calls.extend(accepts);
+            if let Some(accepts) =
+                self.try_launch(inputs, &key, OfferSource::Claim, claim.offers(), draft)
+            {
+                batch.add(accepts);
             }
             // The claim is released even if nothing was launched. A run that still waits is planned
             // again.
-            round.claims.push(ClaimChange::Release(claim.owner.clone()));
+            releases.push(ClaimChange::Release(claim.owner.clone()));
         }
+        releases
     }
 
-    /// Launches a run on as many of its offers as fit into the round. Returns the offers to
-    /// decline.
+    /// Launches each run on as many of its offers as fit into the batch. Returns the offers to decline.
     fn launch_on_assigned_offers(
         &mut self,
         inputs: Inputs<'_>,
-        key: RunKey,
-        ids: &[OfferId],
+        framework: &Framework,
         draft: &mut Draft<'_>,
-        round: &mut Round,
-        launches: &mut LaunchTotals,
+        batch: &mut LaunchBatch,
     ) -> Vec<OfferId> {
-        let catalog = inputs.catalog;
-        let n_launches_left = LAUNCHES_MAX - launches.n_tasks;
-        // Each offer is for at least one task, so further offers would exceed the limit. They stay open.
-        let ids = &ids[..ids.len().min(n_launches_left)];
-        let mut offered = offers::merge(
-            &catalog.state,
-            &catalog.hosts,
-            ids.iter().copied(),
-            inputs.is_attached,
-        );
-        let has_launched = self.try_launch(inputs, &key, OfferSource::Offers, &mut offered, draft);
-        if !has_launched {
-            return ids.to_vec();
+        let offers = inputs
+            .assignments
+            .offers_of(&inputs.catalog.state, framework);
+        let mut unused = offers.unowned;
+        for (owner, ids) in offers.by_owner {
+            if batch.is_full(draft) {
+                break;
+            }
+            let Some(key) = RunKey::from_owner(owner.as_str()) else {
+                unused.extend(ids);
+                continue;
+            };
+            // Each offer is for at least one task, so further offers would exceed the limit. They stay open.
+            let ids = ids.iter().copied().take(LAUNCHES_MAX - batch.n_tasks);
+            match self.try_launch(inputs, &key, OfferSource::Offers, ids.clone(), draft) {
+                Some(accepts) => batch.add(accepts),
+                None => unused.extend(ids),
+            }
         }
-        // The offers that are left over stay open. The next round uses or declines them.
-        let (accepts, _) = offers::into_accepts_and_unused(offered);
-        launches.add(&accepts);
-        round.atomic_calls.extend(accepts);
-        Vec::new()
+        unused
     }
 
-    /// Adds the tasks of one run to `offered`. Returns whether it launched any.
+    /// Launches one run on these offers, and returns the ACCEPTs. `None` if it launched no task.
     fn try_launch(
         &mut self,
         inputs: Inputs<'_>,
         key: &RunKey,
         source: OfferSource,
-        offered: &mut [offers::MergedOffer<'_>],
+        offer_ids: impl Iterator<Item = OfferId>,
         draft: &mut Draft<'_>,
-    ) -> bool {
+    ) -> Option<Vec<Call>> {
+        let catalog = inputs.catalog;
+        let mut offered = offers::merge(
+            &catalog.state,
+            &catalog.hosts,
+            offer_ids,
+            inputs.is_attached,
+        );
         let has_caused_panic = self.skipped_jobs.contains_key(&key.job);
         if has_caused_panic {
-            return false;
+            return None;
         }
         // `current_job` names the culprit if this launch panics.
         self.current_job = Some(key.job.clone());
-        let has_launched = launch(inputs, key, source, offered, draft).is_some();
+        let has_launched = launch(inputs, key, source, &mut offered, draft);
         self.current_job = None;
         // The next round looks at the run again, whether or not it has launched.
         self.runs.due.insert(key.clone());
-        has_launched
+        if !has_launched {
+            return None;
+        }
+        // The offers that are left over stay open. A later round uses or declines them.
+        let (accepts, _) = offers::into_accepts_and_unused(offered);
+        Some(accepts)
+    }
+}
+
+/// The launches of a round so far, and their size.
+#[derive(Default)]
+struct LaunchBatch {
+    accepts: Vec<Call>,
+    n_tasks: usize,
+    bytes: usize,
+}
+
+impl LaunchBatch {
+    /// Whether the round's log entry takes no more launches. The size limit of one task also serves as
+    /// the budget for all of them.
+    fn is_full(&self, draft: &Draft<'_>) -> bool {
+        self.n_tasks >= LAUNCHES_MAX || self.bytes >= TASK_BYTES_MAX || draft.is_full()
+    }
+
+    fn add(&mut self, accepts: Vec<Call>) {
+        for call in &accepts {
+            if let Call::Accept(accept) = call {
+                self.n_tasks += accept.tasks.len();
+                self.bytes += accept
+                    .tasks
+                    .iter()
+                    .map(prost::Message::encoded_len)
+                    .sum::<usize>();
+            }
+        }
+        self.accepts.extend(accepts);
     }
 }

@@ -17,15 +17,16 @@ use crate::run::{
 
 /// Records the end of one member. A member that did not succeed aborts the gang, and its index stays in
 /// `run.pending` until all members have ended.
-///
-/// If an abort is already in progress, it normally keeps its cause. It is replaced in two cases, in which this member's
-/// end is the better explanation: the job has given up on an unreachable member, or the member's agent was drained.
 pub(super) fn record_member_end(
     judge: &AttemptJudge<'_>,
     run: &mut Run,
     attempt: &ActiveAttempt,
     verdict: Verdict,
 ) {
+    let keeps_earlier_abort = run
+        .gang_abort
+        .as_ref()
+        .is_some_and(|earlier| !is_better_cause(&verdict, earlier));
     let new_abort = match verdict {
         Verdict::Active { .. } => return,
         Verdict::Ended(ended) if ended.outcome == Outcome::Succeeded => {
@@ -39,26 +40,11 @@ pub(super) fn record_member_end(
             cause: judge.ended_attempt(attempt, None, Outcome::Lost, "never started"),
             uses_no_retry: true,
         },
-        Verdict::Abandoned(ended) => {
-            // The member's agent has been unreachable for longer than the job waits. Giving up on the member uses no
-            // retry. So the abort that `advance` began when the agent became unreachable is cleared, and `new_abort`
-            // takes its place below.
-            if let Some(abort) = &run.gang_abort
-                && abort.cause.outcome == Outcome::Lost
-            {
-                run.gang_abort = None;
-            }
-            GangAbort {
-                cause: ended,
-                uses_no_retry: true,
-            }
-        }
+        Verdict::Abandoned(ended) => GangAbort {
+            cause: ended,
+            uses_no_retry: true,
+        },
         Verdict::Ended(ended) => {
-            // A drain of the member's agent replaces any earlier cause: other members may have failed
-            // first, because they lost their connections to this one.
-            if ended.message == DRAINED_MESSAGE {
-                run.gang_abort = None;
-            }
             // After a restore, a member that seems lost may have ended in any way since the backup.
             let is_outcome_unknown = ended.outcome == Outcome::Lost
                 && judge.inputs.catalog.is_held_after_restore(judge.run);
@@ -70,8 +56,21 @@ pub(super) fn record_member_end(
         }
     };
     run.pending.insert(attempt.index);
-    // An earlier abort stays, unless one of the two cases above has cleared it.
-    run.gang_abort.get_or_insert(new_abort);
+    if !keeps_earlier_abort {
+        run.gang_abort = Some(new_abort);
+    }
+}
+
+/// Whether a member's end explains an abort in progress better than the cause that it has.
+fn is_better_cause(verdict: &Verdict, earlier: &GangAbort) -> bool {
+    match verdict {
+        // `advance` began an abort that uses a retry when the member's agent became unreachable. Now the job has given
+        // up waiting for that agent, which uses none.
+        Verdict::Abandoned(_) => earlier.cause.outcome == Outcome::Lost,
+        // Other members may have failed first, because they lost their connections to the drained one.
+        Verdict::Ended(ended) => ended.message == DRAINED_MESSAGE,
+        Verdict::Active { .. } | Verdict::NeverRan => false,
+    }
 }
 
 /// Begins an abort for a member that is late or unreachable, and concludes the abort when all
@@ -115,40 +114,38 @@ fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
     let Some(abort) = run.gang_abort.take() else {
         return;
     };
-    // An abort that uses one of the job's retries counts as a failure, and the job's retry policy decides what follows.
-    // After any other abort, such as a preemption, the gang starts again after a fixed delay.
-    let uses_retry = !abort.uses_no_retry;
     let cause = abort.cause;
     let now = judge.inputs.now;
-    let failures = cause.n_earlier_failures();
-    let failures = if uses_retry { failures + 1 } else { failures };
-    // `None` if the job allows no further retry.
-    let retry_delay = if uses_retry {
-        let run_age = now.since(run.submitted);
-        judge.spec.retry_delay(failures, cause.status, run_age)
-    } else {
-        Some(RELAUNCH_DELAY)
-    };
     run.pending = IndexSet::default();
-    if let Some(delay) = retry_delay
-        && run.stop_request.is_none()
-    {
-        // A preempted run may not preempt others. Using a retry lifts that ban.
-        if uses_retry {
-            run.is_preempted = false;
-        }
-        let at = now + delay;
-        run.retrying = (0..run.count)
-            .map(|index| PendingRetry {
-                index,
-                failures,
-                at,
-            })
-            .collect();
-        run.add_to_history(cause);
-    } else {
+    if run.stop_request.is_some() {
         fail_all_members(run, cause);
+        return;
     }
+    if abort.uses_no_retry {
+        retry_all_members(run, cause.n_earlier_failures(), now + RELAUNCH_DELAY, cause);
+        return;
+    }
+    let failures = cause.n_earlier_failures() + 1;
+    let run_age = now.since(run.submitted);
+    match judge.spec.retry_delay(failures, cause.status, run_age) {
+        Some(delay) => {
+            // A preempted run may not preempt others. Using a retry lifts that ban.
+            run.is_preempted = false;
+            retry_all_members(run, failures, now + delay, cause);
+        }
+        None => fail_all_members(run, cause),
+    }
+}
+
+fn retry_all_members(run: &mut Run, failures: u32, at: ClusterTime, cause: EndedAttempt) {
+    run.retrying = (0..run.count)
+        .map(|index| PendingRetry {
+            index,
+            failures,
+            at,
+        })
+        .collect();
+    run.add_to_history(cause);
 }
 
 /// Fails the gang for good. A stop or a preemption is not reported as the run's failure.

@@ -5,16 +5,17 @@
 
 use regency_resources::role;
 use regency_workload::offers::MergedOffer;
+use regency_workload::template::Labels;
 
 use super::payment::Payment;
-use super::task_resources::{assign_rendezvous, divide_offers};
+use super::task_resources::{TaskAllocation, assign_rendezvous, divide_offers};
 use super::{Inputs, launchable_attempt};
 use crate::conditions::first_failed_ancestor;
 use crate::draft::Draft;
 use crate::overlap::rivals_after_restore;
 use crate::planning::tasks_per_entry_max;
 use crate::run::Run;
-use crate::task_info::TaskLaunch;
+use crate::task_info::{Rendezvous, TaskLaunch};
 use crate::{Definition, RunKey, outputs};
 
 /// The origin of a run's offers.
@@ -29,103 +30,156 @@ pub(super) enum OfferSource {
 /// Adds the run's tasks to the ACCEPTs in `offered`, whose offers are all of one role, and records them in `draft`, the
 /// writes of this round.
 ///
-/// Returns `Some(())` if tasks were launched. Returns `None` if nothing is launched, because the run no longer waits,
-/// or its job, pool or budget has changed. The caller must then discard `offered`, which may have part of a gang.
+/// Returns false if nothing is launched, because the run no longer waits, or its job, pool or budget has changed. The
+/// caller must then discard `offered`, which may have part of a gang.
 pub(super) fn launch(
     inputs: Inputs<'_>,
     key: &RunKey,
     source: OfferSource,
     offered: &mut [MergedOffer<'_>],
     draft: &mut Draft<'_>,
-) -> Option<()> {
-    // Step 1: check that the run can still launch in the role of these offers.
-    let mut run = draft.run(key)?.clone();
-    let definition = inputs.catalog.definition_of(&run)?;
-    let spec = &definition.job.run;
-    let role = spec
-        .roles()
-        .iter()
-        .find(|role| offered.iter().all(|it| it.accept.role == **role))?;
-    let pool = role::top(role);
-    // There is no such attempt if the run has ended, is being stopped, or has to wait.
-    let ready_attempt = launchable_attempt(inputs.catalog, inputs.now, spec, &run)?;
-    let failures_before_requeue = ready_attempt.failures;
-    if !may_launch(inputs, definition, &run, source, draft) {
-        return None;
-    }
-
-    // Step 2: divide the offers into allocations, each of which has the resources of one task.
-    let mut allocations = divide_offers(inputs, definition, role, offered)?;
-    // The variables that earlier runs of the workflow pass on to this one.
-    let inherited_outputs = outputs::inherited(inputs.catalog, &run);
-    // The host and port at which the members of a gang find each other.
-    let mut rendezvous = None;
-    if let Some(gang_size) = spec.gang {
-        if allocations.len() != gang_size as usize {
-            return None;
-        }
-        rendezvous = Some(assign_rendezvous(&mut allocations, offered)?);
+) -> bool {
+    let Some(mut ready) = ReadyRun::find(inputs, key, source, offered, draft) else {
+        return false;
+    };
+    let Some(plan) = ready.plan_tasks(offered) else {
+        return false;
+    };
+    let spec = &ready.definition.job.run;
+    if spec.gang.is_some() {
         // All members start again, also those that succeeded in an earlier attempt of the gang.
-        run.requeue_gang();
-    } else if allocations.len() > 1 {
-        // Each task carries these variables, so their size limits the tasks of one log entry.
-        let mut variables = inherited_outputs.clone();
-        variables.extend(run.origin.env.clone());
-        allocations.truncate(tasks_per_entry_max(definition, &variables));
+        ready.run.requeue_gang();
     }
-
-    // Step 3: build a task for each allocation. In a pool with prices, each task takes a deposit from a budget, and
-    // launching stops when that runs out.
-    let mut payment = Payment::new(inputs, spec, &run, pool, draft);
-    // If a run that this one depends on has failed, the tasks get its job in `REGENCY_FAILED_JOB`. The search starts
-    // from the catalog's copy of the run, because its result borrows that copy while the loop below changes `run`.
-    let stored_run = inputs.catalog.runs.get(key);
-    let failed_ancestor = stored_run.and_then(|it| first_failed_ancestor(inputs.catalog, it));
-    let mut n_tasks = 0;
-    for allocation in &allocations {
-        let Some(mut attempt) = run.next_attempt(spec.slots(), inputs.now) else {
-            break;
-        };
-        let is_paid = payment.try_pay_for_task();
-        if !is_paid {
-            break;
-        }
-        attempt.deposit = payment.deposit_per_task;
-        if spec.gang.is_some() {
-            // `requeue_gang` has reset the count of failures, so each member gets the count from before.
-            attempt.failures = failures_before_requeue;
-        }
-        let offer = &mut offered[allocation.offer_index];
-        let launch = TaskLaunch {
-            job: &definition.job,
-            upstreams: &definition.upstreams,
-            run: &run,
-            attempt: &attempt,
-            agent: offer.agent.id.as_str(),
-            hostname: &offer.host.name,
-            role,
-            resources: &allocation.resources,
-            gang: rendezvous.as_ref(),
-            failed_run: failed_ancestor,
-            inherited_outputs: &inherited_outputs,
-        };
-        offer.accept.tasks.push(launch.task_info());
-        run.record_launch(attempt, inputs.wall);
-        n_tasks += 1;
-    }
-
-    // Step 4: record the launch, provided that it has the whole gang, or at least one task of any other run.
+    let pool = role::top(ready.role);
+    let mut payment = Payment::new(inputs, spec, &ready.run, pool, draft);
+    let n_tasks = ready.add_tasks(&plan, &mut payment, offered);
     let n_required = spec.gang.unwrap_or(1);
     if n_tasks < n_required {
-        return None;
+        return false;
     }
 
-    payment.record(inputs, &run, n_tasks, draft);
+    payment.record(inputs, &ready.run, n_tasks, draft);
     if source == OfferSource::Claim {
-        run.last_claim = Some((pool.to_owned(), inputs.now));
+        ready.run.last_claim = Some((pool.to_owned(), inputs.now));
     }
-    draft.put_run(run);
-    Some(())
+    draft.put_run(ready.run);
+    true
+}
+
+/// A copy of a run that may launch tasks in `role` now.
+struct ReadyRun<'a> {
+    inputs: Inputs<'a>,
+    definition: &'a Definition,
+    role: &'a str,
+    run: Run,
+    /// For a gang, how often it has failed. It is kept here because `requeue_gang` resets the count in `run`.
+    gang_failures: Option<u32>,
+}
+
+/// The resources of each task of a launch, and the values that all of them get.
+struct TaskPlan<'o> {
+    allocations: Vec<TaskAllocation>,
+    /// The variables that earlier runs of the workflow pass on to this one.
+    inherited_outputs: Labels,
+    /// The host and port at which the members of a gang find each other.
+    rendezvous: Option<Rendezvous<'o>>,
+}
+
+impl<'a> ReadyRun<'a> {
+    /// `None` if the run has ended, is being stopped, has to wait, or may not use these offers.
+    fn find(
+        inputs: Inputs<'a>,
+        key: &RunKey,
+        source: OfferSource,
+        offered: &[MergedOffer<'_>],
+        draft: &Draft<'_>,
+    ) -> Option<Self> {
+        let run = draft.run(key)?.clone();
+        let definition = inputs.catalog.definition_of(&run)?;
+        let spec = &definition.job.run;
+        let role = spec
+            .roles()
+            .iter()
+            .find(|role| offered.iter().all(|it| it.accept.role == **role))?;
+        let next_attempt = launchable_attempt(inputs.catalog, inputs.now, spec, &run)?;
+        if !may_launch(inputs, definition, &run, source, draft) {
+            return None;
+        }
+        Some(Self {
+            inputs,
+            definition,
+            role,
+            run,
+            gang_failures: spec.gang.is_some().then_some(next_attempt.failures),
+        })
+    }
+
+    /// Divides the offers among tasks. `None` if they do not suit the job, as when they hold only part of a gang.
+    fn plan_tasks<'o>(&self, offered: &mut [MergedOffer<'o>]) -> Option<TaskPlan<'o>> {
+        let mut plan = TaskPlan {
+            allocations: divide_offers(self.inputs, self.definition, self.role, offered)?,
+            inherited_outputs: outputs::inherited(self.inputs.catalog, &self.run),
+            rendezvous: None,
+        };
+        if let Some(gang_size) = self.definition.job.run.gang {
+            if plan.allocations.len() != gang_size as usize {
+                return None;
+            }
+            plan.rendezvous = Some(assign_rendezvous(&mut plan.allocations, offered)?);
+        } else if plan.allocations.len() > 1 {
+            // Each task carries these variables, so their size limits the tasks of one log entry.
+            let mut variables = plan.inherited_outputs.clone();
+            variables.extend(self.run.origin.env.clone());
+            plan.allocations
+                .truncate(tasks_per_entry_max(self.definition, &variables));
+        }
+        Some(plan)
+    }
+
+    /// Adds a task for each allocation to its offer, until the run needs no more or cannot pay. Returns their number.
+    fn add_tasks(
+        &mut self,
+        plan: &TaskPlan<'_>,
+        payment: &mut Payment<'_>,
+        offered: &mut [MergedOffer<'_>],
+    ) -> u32 {
+        let inputs = self.inputs;
+        let job = &self.definition.job;
+        // The result of this search borrows the run, so it starts from the catalog's copy, which the loop leaves alone.
+        let stored_run = inputs.catalog.runs.get(&self.run.key);
+        let failed_ancestor = stored_run.and_then(|it| first_failed_ancestor(inputs.catalog, it));
+        let mut n_tasks = 0;
+        for allocation in &plan.allocations {
+            let Some(mut attempt) = self.run.next_attempt(job.run.slots(), inputs.now) else {
+                break;
+            };
+            if !payment.try_pay_for_task() {
+                break;
+            }
+            attempt.deposit = payment.deposit_per_task;
+            if let Some(failures) = self.gang_failures {
+                attempt.failures = failures;
+            }
+            let offer = &mut offered[allocation.offer_index];
+            let launch = TaskLaunch {
+                job,
+                upstreams: &self.definition.upstreams,
+                run: &self.run,
+                attempt: &attempt,
+                agent: offer.agent.id.as_str(),
+                hostname: &offer.host.name,
+                role: self.role,
+                resources: &allocation.resources,
+                gang: plan.rendezvous.as_ref(),
+                failed_run: failed_ancestor,
+                inherited_outputs: &plan.inherited_outputs,
+            };
+            offer.accept.tasks.push(launch.task_info());
+            self.run.record_launch(attempt, inputs.wall);
+            n_tasks += 1;
+        }
+        n_tasks
+    }
 }
 
 /// Whether the job's author is still authorized, no other run must end first, and the job may use

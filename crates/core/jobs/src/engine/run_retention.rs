@@ -1,16 +1,9 @@
 //! The *pruning* of one job: the jobs engine deletes its oldest finished runs, when the job has too many or the store
 //! is nearly full.
 //!
-//! Finished runs can outlast the removal of their job, and a user may create the job again. So a job can have two kinds
-//! of finished runs:
-//!
-//! - Its *history* is the runs since its last removal, or all runs if it was never removed. Such a run stays if it is
-//!   among the newest, is recent, or is one of the `ProtectedRuns`, such as a run whose outputs a retry may need. When
-//!   it is pruned, its outcome is added to the job's totals.
-//! - Runs from before the removal are deleted regardless of their age and number, and are not added to the totals.
-//!
-//! No run is deleted while it is in use. Pruning for a nearly full store also spares the runs of submitters who did not
-//! fill it.
+//! For example, routine pruning of a job that has 12 finished runs and keeps 10 looks at the oldest two. It deletes each
+//! of them that ended at least 10 minutes ago, unless the run is still in use, or is one of the `ProtectedRuns`, such as
+//! a run whose outputs a retry may need.
 //!
 //! The deletions go into the *draft*, the writes of one log entry. Those that do not fit wait for a later round.
 
@@ -68,53 +61,83 @@ pub(super) fn prune_runs(
     if is_job_being_removed {
         return;
     }
-    let catalog = inputs.catalog;
-    let job_removal_sequence = job.last_removal_sequence();
+    delete_runs_before_removal(inputs, id, job, reason, draft);
+    prune_history(inputs, id, job, reason, draft);
+}
+
+/// Deletes the finished runs that have outlasted a removal of their job, regardless of their age and number. They are
+/// not added to the totals, even if a user has created the job again.
+fn delete_runs_before_removal(
+    inputs: Inputs<'_>,
+    id: &JobId,
+    job: &Job,
+    reason: PruneReason,
+    draft: &mut Draft<'_>,
+) {
+    let removal_sequence = job.last_removal_sequence();
+    let runs = job
+        .finished
+        .iter()
+        .take_while(|(sequence, _)| *sequence <= removal_sequence)
+        .filter_map(|(_, run_id)| inputs.catalog.run_of(id, run_id));
+    for run in runs {
+        if draft.is_full() {
+            break;
+        }
+        if run.end.is_some() && may_delete(inputs, run, reason, draft) {
+            delete_run(run, draft);
+        }
+    }
+}
+
+/// Deletes the surplus of the runs since the job's last removal, if any, and adds their outcomes to its totals.
+fn prune_history(
+    inputs: Inputs<'_>,
+    id: &JobId,
+    job: &Job,
+    reason: PruneReason,
+    draft: &mut Draft<'_>,
+) {
     let (n_kept, retention) = match reason {
         PruneReason::Age => (inputs.limits.runs_kept, RETENTION),
         PruneReason::Room { n_kept, .. } => (n_kept, SHORT_RETENTION),
     };
     let is_recent = |time: ClusterTime| inputs.now.since(time) < retention;
+    let removal_sequence = job.last_removal_sequence();
+    let oldest_first = job.finished.iter();
+    let surplus_runs = oldest_first
+        .take(job.finished.len().saturating_sub(n_kept))
+        .skip_while(|(sequence, _)| *sequence <= removal_sequence)
+        .filter_map(|(_, run_id)| inputs.catalog.run_of(id, run_id));
     let protected_runs = ProtectedRuns::new(inputs, id, reason);
     let mut changed_job_record = None;
-    for (position, (sequence, run_id)) in job.finished.iter().enumerate() {
-        if draft.is_full() {
+    for run in surplus_runs {
+        let Some(end) = run.end else { continue };
+        // The runs that were created after a recent one stay too.
+        if draft.is_full() || is_recent(run.submitted) {
             break;
         }
-        let Some(run) = catalog.run_of(id, run_id) else {
-            continue;
-        };
-        let Some(end) = run.end else { continue };
-        let is_in_history = *sequence > job_removal_sequence;
-        if is_in_history {
-            // `job.finished` has the oldest run first.
-            let is_among_newest = job.finished.len() - position <= n_kept;
-            if is_among_newest || is_recent(run.submitted) {
-                // The remaining runs were created after this one, and stay too.
-                break;
-            }
-            if is_recent(end.at) {
-                // This run was submitted long ago but has only just ended. Later runs may have ended earlier.
-                continue;
-            }
-        }
-        if reason.spares_submitter_of(inputs, run) || is_in_use(inputs, run, draft) {
-            continue;
-        }
-        // The totals are updated after all other checks, so that they count only runs that are really deleted.
-        if is_in_history {
-            if protected_runs.contains(run) {
-                continue;
-            }
+        if !is_recent(end.at)
+            && may_delete(inputs, run, reason, draft)
+            && !protected_runs.contains(run)
+        {
             let record = changed_job_record.get_or_insert_with(|| draft.job_record(id));
             record.pruned_totals.add(&end);
+            delete_run(run, draft);
         }
-        draft.remove(DocumentKey::Run(run.key.clone()));
-        draft.remove(DocumentKey::Stderr(run.key.clone()));
     }
     if let Some(record) = changed_job_record {
         draft.put_job_record(id, record);
     }
+}
+
+fn delete_run(run: &Run, draft: &mut Draft<'_>) {
+    draft.remove(DocumentKey::Run(run.key.clone()));
+    draft.remove(DocumentKey::Stderr(run.key.clone()));
+}
+
+fn may_delete(inputs: Inputs<'_>, run: &Run, reason: PruneReason, draft: &Draft<'_>) -> bool {
+    !reason.spares_submitter_of(inputs, run) && !is_in_use(inputs, run, draft)
 }
 
 /// Whether this round writes a run or its stderr, or its outcome is still needed: by the rest of

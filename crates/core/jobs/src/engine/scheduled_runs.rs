@@ -57,26 +57,13 @@ pub(super) fn start_workflow(
         ConcurrencyPolicy::Forbid => follows_backfill,
         ConcurrencyPolicy::Replace | ConcurrencyPolicy::Queue => true,
     };
-    let run_factory = RunFactory {
-        jobs: workflow
-            .iter()
-            .filter_map(|id| Some(&**catalog.definition(id)?))
-            .collect(),
-        origin: Origin {
-            due: Some(ScheduledTime {
-                job: job.clone(),
-                schedule: schedule.id.clone(),
-                time,
-            }),
-            is_exclusive,
-            ..Origin::default()
-        },
-        submitter: definition.author.as_deref(),
-        id_seed: xxh3_64(format!("{job}/{}", schedule.id).as_bytes()),
-        limits: inputs.limits,
-        now: inputs.now,
-        wall: inputs.wall,
+    let due = ScheduledTime {
+        job: job.clone(),
+        schedule: schedule.id.clone(),
+        time,
     };
+    let mut run_factory = run_factory(inputs, definition, &workflow, due);
+    run_factory.origin.is_exclusive = is_exclusive;
     let runs = run_factory.create_runs(draft);
     let size = reserved_size(&runs);
     if !has_store_room(draft, &run_factory, &workflow, policy, size) {
@@ -102,6 +89,32 @@ pub(super) fn start_workflow(
         draft.put_run(run);
     }
     StartResult::Started
+}
+
+/// The creator of one run for each job of `workflow`. The author of the scheduled job counts as their submitter.
+fn run_factory<'a>(
+    inputs: Inputs<'a>,
+    scheduled_job: &'a Definition,
+    workflow: &BTreeSet<&JobId>,
+    due: ScheduledTime,
+) -> RunFactory<'a> {
+    let catalog = inputs.catalog;
+    let id_seed = xxh3_64(format!("{}/{}", due.job, due.schedule).as_bytes());
+    RunFactory {
+        jobs: workflow
+            .iter()
+            .filter_map(|id| Some(&**catalog.definition(id)?))
+            .collect(),
+        origin: Origin {
+            due: Some(due),
+            ..Origin::default()
+        },
+        submitter: scheduled_job.author.as_deref(),
+        id_seed,
+        limits: inputs.limits,
+        now: inputs.now,
+        wall: inputs.wall,
+    }
 }
 
 /// Whether the store accepts new runs of this `size`.

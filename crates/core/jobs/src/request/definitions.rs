@@ -44,9 +44,6 @@ impl RequestPlanner<'_> {
 
     /// Validates and stores jobs, all or none. `locate` prefixes an error with its job's position
     /// in the body.
-    ///
-    /// A request that only switches off schedules of one job is a special case, which is treated like stopping the job.
-    /// It skips the usual checks, so that it works even if the store is full.
     pub(super) fn store(
         &mut self,
         jobs: Vec<JobSpec>,
@@ -54,20 +51,9 @@ impl RequestPlanner<'_> {
     ) -> Result<ResponseSubject, Error> {
         if let [job] = &jobs[..]
             && let Some(before) = self.catalog.definition(&job.id)
-            && switches_schedules_off(&before.job, job)
+            && only_switches_schedules_off(&before.job, job)
         {
-            // A schedule starts the job's whole workflow, that is, all jobs that are joined with it by dependencies.
-            // The caller therefore needs the right to stop each of them.
-            self.workflow_jobs(&job.id)
-                .iter()
-                .try_for_each(|definition| self.authorize_stop(definition))?;
-            // The job keeps its author, since the caller may lack the right to its secrets.
-            let applied_jobs =
-                vec![self.write_version(job, before.upstreams.clone(), before.author.as_deref())];
-            return Ok(ResponseSubject::Jobs(Applied {
-                jobs: applied_jobs,
-                plan: Vec::new(),
-            }));
+            return self.switch_schedules_off(job, before);
         }
         self.check_jobs(&jobs, locate)?;
         let applied_jobs = jobs
@@ -78,6 +64,27 @@ impl RequestPlanner<'_> {
             })
             .collect::<Result<_, Error>>()?;
         self.check_fits()?;
+        Ok(ResponseSubject::Jobs(Applied {
+            jobs: applied_jobs,
+            plan: Vec::new(),
+        }))
+    }
+
+    /// Stores a change that only switches schedules off, which is treated like stopping the job. It skips the usual
+    /// checks, so that it works even if the store is full.
+    fn switch_schedules_off(
+        &mut self,
+        job: &JobSpec,
+        before: &Definition,
+    ) -> Result<ResponseSubject, Error> {
+        // A schedule starts the job's whole workflow, that is, all jobs that are joined with it by dependencies.
+        // The caller therefore needs the right to stop each of them.
+        self.workflow_jobs(&job.id)
+            .iter()
+            .try_for_each(|definition| self.authorize_stop(definition))?;
+        // The job keeps its author, since the caller may lack the right to its secrets.
+        let applied_jobs =
+            vec![self.write_version(job, before.upstreams.clone(), before.author.as_deref())];
         Ok(ResponseSubject::Jobs(Applied {
             jobs: applied_jobs,
             plan: Vec::new(),
@@ -144,36 +151,36 @@ impl RequestPlanner<'_> {
         let is_unchanged = before.is_some_and(|old| {
             old.job == *job && old.upstreams == upstreams && old.author.as_deref() == author
         });
-        let change = match before {
-            None => "created",
-            Some(_) if is_unchanged => "unchanged",
-            Some(_) => "changed",
-        };
         if is_unchanged {
             self.definitions.extend(before.cloned());
-        } else {
-            let version = self.draft.next_sequence();
-            let definition = Arc::new(Definition {
-                author: author.map(str::to_owned),
-                version,
-                job: job.clone(),
-                upstreams,
-                // A job that lists its clusters records the name that this cluster has now.
-                home: if job.run.clusters.is_empty() {
-                    None
-                } else {
-                    self.cx.clusters.home.map(str::to_owned)
-                },
-                // The digest identifies this request, so that a retry with the same idempotency key is recognized.
-                request: self.digest.clone(),
-                ..Definition::default()
-            });
-            self.definitions.push(Arc::clone(&definition));
-            let key = DocumentKey::Job(job.id.clone(), version);
-            self.draft
-                .put(key, &JobVersion::Defined(definition), author);
-            self.reset_schedule_cursors(job, before.map_or(&[], |it| &it.job.schedules));
+            return self.applied_job(job, "unchanged");
         }
+        let version = self.draft.next_sequence();
+        let definition = Arc::new(Definition {
+            author: author.map(str::to_owned),
+            version,
+            job: job.clone(),
+            upstreams,
+            // A job that lists its clusters records the name that this cluster has now.
+            home: if job.run.clusters.is_empty() {
+                None
+            } else {
+                self.cx.clusters.home.map(str::to_owned)
+            },
+            // The digest identifies this request, so that a retry with the same idempotency key is recognized.
+            request: self.digest.clone(),
+            ..Definition::default()
+        });
+        self.definitions.push(Arc::clone(&definition));
+        let key = DocumentKey::Job(job.id.clone(), version);
+        self.draft
+            .put(key, &JobVersion::Defined(definition), author);
+        self.reset_schedule_cursors(job, before.map_or(&[], |it| &it.job.schedules));
+        let change = if before.is_some() {
+            "changed"
+        } else {
+            "created"
+        };
         self.applied_job(job, change)
     }
 
@@ -219,7 +226,7 @@ impl RequestPlanner<'_> {
 }
 
 /// Whether a change does nothing but disable or remove schedules.
-fn switches_schedules_off(before: &JobSpec, after: &JobSpec) -> bool {
+fn only_switches_schedules_off(before: &JobSpec, after: &JobSpec) -> bool {
     // Repeat only the removals and disablings on a copy. Any other change leaves it different from `after`.
     let mut reduced = before.clone();
     reduced.schedules.retain_mut(|schedule| {

@@ -14,6 +14,7 @@ use regency_workload::fit::SCALARS;
 use super::View;
 use crate::planning::n_tasks_wanted;
 use crate::precondition::blocker;
+use crate::run::Run;
 use crate::spec::RunSpec;
 use crate::{JobId, RunKey};
 
@@ -23,9 +24,13 @@ const DIAGNOSES_MAX: usize = 8;
 /// The id of a job, and the number of one of its versions.
 type JobVersion<'a> = (&'a JobId, u64);
 
-/// The waiting runs of one job version: the key of the run that is diagnosed on behalf of them all, and the sum of the
-/// resources that they wait for.
-type RunGroup<'a> = (&'a RunKey, Quantities);
+/// The waiting runs of one job version.
+struct RunGroup<'a> {
+    /// The run that is diagnosed on behalf of them all.
+    sample: &'a RunKey,
+    /// The sum of the resources that they wait for.
+    amounts: Quantities,
+}
 
 /// The runs and apps that wait for resources in one pool.
 #[derive(Default)]
@@ -34,7 +39,33 @@ pub(super) struct Backlog<'a> {
     pub(super) apps: Vec<&'a WaitingApp>,
     pub(super) amounts: Quantities,
     /// The runs whose tasks are small enough for the unused part of the guarantee.
-    pub(super) guaranteed_runs: BTreeMap<JobVersion<'a>, RunGroup<'a>>,
+    guaranteed_runs: BTreeMap<JobVersion<'a>, RunGroup<'a>>,
+}
+
+impl<'a> Backlog<'a> {
+    fn add_run(&mut self, state: &State, pool: &str, waiting: &WaitingRun<'a>) {
+        let WaitingRun { run, spec, n_tasks } = *waiting;
+        let amounts = amounts_of_tasks(spec, n_tasks);
+        self.n_runs += 1;
+        self.amounts.add_all(&amounts);
+        // The least that can start: one task, or a gang, whose tasks start together.
+        let smallest = amounts_of_tasks(spec, spec.gang.unwrap_or(1) as usize);
+        if is_guaranteed(state, pool, &smallest) {
+            let job_version = self.guaranteed_runs.entry((&run.key.job, run.version));
+            let group = job_version.or_insert_with(|| RunGroup {
+                sample: &run.key,
+                amounts: Quantities::new(),
+            });
+            group.amounts.add_all(&amounts);
+        }
+    }
+}
+
+/// A run that would launch `n_tasks` tasks now if it had the resources.
+struct WaitingRun<'a> {
+    run: &'a Run,
+    spec: &'a RunSpec,
+    n_tasks: usize,
 }
 
 /// The part of a pool's guarantee that work waits for, and what is in its way.
@@ -52,45 +83,37 @@ impl View<'_> {
         state: &State,
         apps: &'s [WaitingApp],
     ) -> BTreeMap<PoolName<'s>, Backlog<'s>> {
-        let catalog = self.catalog;
         let mut backlogs = BTreeMap::<_, Backlog<'_>>::new();
         for app in apps {
             let backlog = backlogs.entry(PoolName::from_role(&app.role)).or_default();
             backlog.amounts.add_all(&app.amounts);
             backlog.apps.push(app);
         }
-        for run in catalog
-            .runs
-            .values()
-            .filter(|it| it.end.is_none() && it.stop_request.is_none() && it.n_waiting() > 0)
-        {
-            let Some(spec) = catalog
-                .definition_of(run)
-                .map(|definition| &definition.job.run)
-            else {
-                continue;
-            };
-            let n_tasks = n_tasks_wanted(spec, run, self.reader.now);
-            let is_gang_being_stopped = run.gang_abort.is_some();
-            let waits_only_for_resources =
-                n_tasks > 0 && !is_gang_being_stopped && blocker(catalog, run).is_none();
-            if !waits_only_for_resources {
-                continue;
-            }
-            for pool in spec.roles().iter().map(|it| PoolName::from_role(it)) {
+        let runs = self.catalog.runs.values();
+        for waiting in runs.filter_map(|run| self.run_waiting_for_resources(run)) {
+            for pool in waiting
+                .spec
+                .roles()
+                .iter()
+                .map(|it| PoolName::from_role(it))
+            {
                 let backlog = backlogs.entry(pool).or_default();
-                // The least that can start: one task, or a gang, whose tasks start together.
-                let smallest = amounts_of_tasks(spec, spec.gang.unwrap_or(1) as usize);
-                backlog.n_runs += 1;
-                backlog.amounts.add_all(&amounts_of_tasks(spec, n_tasks));
-                if is_guaranteed(state, pool.as_str(), &smallest) {
-                    let job_version = backlog.guaranteed_runs.entry((&run.key.job, run.version));
-                    let (_, amounts) = job_version.or_insert_with(|| (&run.key, Quantities::new()));
-                    amounts.add_all(&amounts_of_tasks(spec, n_tasks));
-                }
+                backlog.add_run(state, pool.as_str(), &waiting);
             }
         }
         backlogs
+    }
+
+    /// `None` unless the run waits for resources and for nothing else.
+    fn run_waiting_for_resources<'s>(&'s self, run: &'s Run) -> Option<WaitingRun<'s>> {
+        let is_being_stopped = run.stop_request.is_some() || run.gang_abort.is_some();
+        if run.end.is_some() || is_being_stopped || run.n_waiting() == 0 {
+            return None;
+        }
+        let spec = &self.catalog.definition_of(run)?.job.run;
+        let n_tasks = n_tasks_wanted(spec, run, self.reader.now);
+        let could_launch = n_tasks > 0 && blocker(self.catalog, run).is_none();
+        could_launch.then_some(WaitingRun { run, spec, n_tasks })
     }
 
     /// Finds the work that is within the guarantee of a pool and still has no room.
@@ -115,14 +138,14 @@ impl View<'_> {
         }
         // Beyond the limit of diagnoses, runs are assumed to fare like the last one diagnosed.
         let mut is_blocked = false;
-        for (n, (key, amounts)) in backlog.guaranteed_runs.values().enumerate() {
+        for (n, group) in backlog.guaranteed_runs.values().enumerate() {
             if n < DIAGNOSES_MAX {
-                let cause = self.unmet_guarantee_reason(key, pool);
+                let cause = self.unmet_guarantee_reason(group.sample, pool);
                 is_blocked = cause.is_some();
                 shortfall.cause = shortfall.cause.or(cause);
             }
             if is_blocked {
-                shortfall.amounts.add_all(amounts);
+                shortfall.amounts.add_all(&group.amounts);
             }
         }
         shortfall
