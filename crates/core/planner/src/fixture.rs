@@ -432,9 +432,17 @@ impl Site {
         }
     }
 
-    /// Plays agents and engines: ends killed tasks, stops predecessors, and accepts offers. Returns
-    /// whether it did any of these.
+    /// Plays agents and engines. Like each of its steps, it returns whether it did anything.
     fn act(&mut self, assignments: &Assignments) -> bool {
+        let mut has_acted = self.end_killed_tasks();
+        for index in 0..self.work.len() {
+            has_acted |= self.stop_predecessor(index, assignments);
+            has_acted |= self.accept_offers(index, assignments);
+        }
+        has_acted
+    }
+
+    fn end_killed_tasks(&mut self) -> bool {
         let killed = self
             .state
             .tasks()
@@ -444,43 +452,42 @@ impl Site {
             self.report_end(task);
             self.work_mut(&task.name).was_preempted = true;
         }
-        let mut has_acted = !killed.is_empty();
-        for index in 0..self.work.len() {
-            let owner = self.work[index].owner();
-            if let Some(stop) = assignments.stop(&owner) {
-                let claims = stop
-                    .claim
-                    .clone()
-                    .map(ClaimChange::Put)
-                    .into_iter()
-                    .collect();
-                self.transact(SERVICES.id(&self.state), vec![stop.task.clone()], claims);
-                self.work[index].vacated = self.work[index].predecessor.take();
-                has_acted = true;
-            }
-            let own = assignments
-                .offers
-                .iter()
-                .filter(|(_, it)| it.owner == owner);
-            let mut offers: Vec<OfferId> = own.map(|(id, _)| *id).collect();
-            // The offers of a run's claim are not among the assignments. The claim ends with their
-            // launch.
-            let claim = self
-                .state
-                .claim(owner.as_str())
-                .filter(|_| owner.as_run().is_some());
-            let claimed: Vec<OfferId> = claim.into_iter().flat_map(|it| it.offers()).collect();
-            if !claimed.is_empty() {
-                let release = ClaimChange::Release(owner.to_string());
-                self.transact(JOBS.id(&self.state), Vec::new(), vec![release]);
-            }
-            offers.extend(claimed);
-            has_acted |= !offers.is_empty();
-            offers
-                .into_iter()
-                .for_each(|offer| self.accept(index, offer));
+        !killed.is_empty()
+    }
+
+    fn stop_predecessor(&mut self, index: usize, assignments: &Assignments) -> bool {
+        let Some(stop) = assignments.stop(&self.work[index].owner()) else {
+            return false;
+        };
+        let claims = stop.claim.iter().cloned().map(ClaimChange::Put).collect();
+        self.transact(SERVICES.id(&self.state), vec![stop.task.clone()], claims);
+        self.work[index].vacated = self.work[index].predecessor.take();
+        true
+    }
+
+    fn accept_offers(&mut self, index: usize, assignments: &Assignments) -> bool {
+        let owner = self.work[index].owner();
+        let own = assignments
+            .offers
+            .iter()
+            .filter(|(_, it)| it.owner == owner);
+        let mut offers: Vec<OfferId> = own.map(|(id, _)| *id).collect();
+        // The offers of a run's claim are not among the assignments. The claim ends with their
+        // launch.
+        let claim = self
+            .state
+            .claim(owner.as_str())
+            .filter(|_| owner.as_run().is_some());
+        let claimed: Vec<OfferId> = claim.into_iter().flat_map(|it| it.offers()).collect();
+        if !claimed.is_empty() {
+            let release = ClaimChange::Release(owner.to_string());
+            self.transact(JOBS.id(&self.state), Vec::new(), vec![release]);
         }
-        has_acted
+        offers.extend(claimed);
+        for offer in &offers {
+            self.accept(index, *offer);
+        }
+        !offers.is_empty()
     }
 
     /// Launches as many tasks of `self.work[index]` as the offer has cpus for.

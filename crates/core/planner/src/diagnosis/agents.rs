@@ -29,49 +29,52 @@ impl<'a> Cluster<'a> {
             let as_many_as_fit = PlacementRequest::up_to(request.required, shape);
             self.place(as_many_as_fit, rules).map_or(0, |it| it.len())
         };
+        Cause::Agents {
+            nearest: self.describe_nearest_miss(shape, rules),
+            n_fitting: n_fitting(Horizon::Soon),
+            n_fitting_after_jobs: n_fitting(Horizon::AfterJobs),
+        }
+    }
+
+    fn describe_nearest_miss(&self, shape: &Shape<'_>, rules: RoomRules<'_>) -> String {
         let misses = self.misses_with(shape, rules);
+        // An instance that must return to its persistent volumes can use only the agent that has them. Every other
+        // agent reports `Mismatch::Volumes`, which would not help the user. A nearer miss, such as too little memory on
+        // the agent of the volumes, does help.
+        let has_helpful_miss = !matches!(misses.first(), None | Some((Mismatch::Volumes, ..)));
+        if !has_helpful_miss && let Some(text) = self.describe_missing_volumes(shape, &misses) {
+            return text;
+        }
         let mismatches_with_hosts: Vec<_> = misses
             .iter()
             .map(|(mismatch, node, _)| (mismatch.clone(), node.host))
             .collect();
-        // An instance that must return to its persistent volumes can use only the agent that has them. Every other
-        // agent reports `Mismatch::Volumes`, which would not help the user, so the message names the agent of the
-        // volumes instead. A volume is idle if no instance of the app uses it.
-        let idle_volume = shape.volumes.as_ref().and_then(|it| it.idle.first());
-        let volume_agent = idle_volume.and_then(|volume| self.state.agent(&volume.agent));
-        // If there is a nearer miss, such as too little memory on the agent of the volumes, that is the better
-        // explanation. There may also be no miss at all (`None`), for example if the only agent is unavailable.
-        let are_volumes_the_obstacle = matches!(
-            mismatches_with_hosts.first(),
-            None | Some((Mismatch::Volumes, _))
-        );
-        let nearest = match volume_agent {
-            Some(agent) if are_volumes_the_obstacle => {
-                // `misses` lists only available agents. If the agent of the volumes is among them, the volumes were not
-                // part of its free resources, so something still holds them.
-                let is_agent_available =
-                    misses.iter().any(|(_, node, _)| node.agent.id == agent.id);
-                let obstacle = if is_agent_available {
-                    "and are in use"
-                } else {
-                    "which is not available"
-                };
-                format!(
-                    "its persistent volumes are on {}, {obstacle}",
-                    agent.spec.hostname
-                )
-            }
-            _ => nearest_miss(
-                &shape.needs.demand,
-                shape.amounts_with_new_volumes(),
-                &mismatches_with_hosts,
-            ),
+        nearest_miss(
+            &shape.needs.demand,
+            shape.amounts_with_new_volumes(),
+            &mismatches_with_hosts,
+        )
+    }
+
+    /// Says where the volumes are that an instance must return to, and why it cannot. `None` without such volumes.
+    fn describe_missing_volumes(
+        &self,
+        shape: &Shape<'_>,
+        misses: &[(Mismatch, &Node<'_>, Resources)],
+    ) -> Option<String> {
+        let volume = shape.volumes.as_ref()?.idle.first()?;
+        let agent = self.state.agent(&volume.agent)?;
+        // `misses` lists only available agents. If this one is among them, something still holds the volumes.
+        let is_agent_available = misses.iter().any(|(_, node, _)| node.agent.id == agent.id);
+        let obstacle = if is_agent_available {
+            "and are in use"
+        } else {
+            "which is not available"
         };
-        Cause::Agents {
-            nearest,
-            n_fitting: n_fitting(Horizon::Soon),
-            n_fitting_after_jobs: n_fitting(Horizon::AfterJobs),
-        }
+        let hostname = &agent.spec.hostname;
+        Some(format!(
+            "its persistent volumes are on {hostname}, {obstacle}"
+        ))
     }
 
     /// The available agents on which one task does not fit, even if claims and quotas are ignored.

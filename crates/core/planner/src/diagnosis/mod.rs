@@ -30,8 +30,8 @@ impl<'a> Cluster<'a> {
         demand: &Demand<'a>,
         run_priority: Option<u8>,
     ) -> Diagnosis {
-        // Prepare the model. The demand may use the room that is set aside for its own claim, and the room of the
-        // instance that it replaces, so both are freed for the duration of the diagnosis.
+        // The demand may use the room of its own claim, and that of the instance that it replaces, so both are freed
+        // for the duration of the diagnosis.
         let own_claim = self.assured_claims.get(demand.owner.as_str()).cloned();
         if let Some((quota_consumer, claimed_room)) = &own_claim {
             self.undo_set_aside_all(*quota_consumer, claimed_room);
@@ -40,38 +40,53 @@ impl<'a> Cluster<'a> {
         if let Some(task) = predecessor {
             self.count_as_ending(task);
         }
-        // The checks of quotas need the pool's account (its quota and usage), which the model may not have read yet.
+
+        let rules = self.rules_for_diagnosis(demand);
+        let diagnosis = self.diagnose_required_tasks(shape, demand, run_priority, rules);
+
+        if let Some(task) = predecessor {
+            self.count_as_running(task);
+        }
+        if let Some((quota_consumer, claimed_room)) = &own_claim {
+            self.set_aside_all(*quota_consumer, claimed_room);
+        }
+        diagnosis
+    }
+
+    fn rules_for_diagnosis(&self, demand: &Demand<'_>) -> RoomRules<'static> {
+        let mut rules = RoomRules {
+            may_borrow_guarantees: demand.may_borrow_guarantees,
+            ..RoomRules::default()
+        };
+        if self.assured_claims.contains_key(demand.owner.as_str()) {
+            // Room that is already assured need not yield to waiting claims, nor to the guarantees of other pools.
+            rules.claims = AvoidedClaims::Assured;
+            rules.quota = EnforcedQuotas::Limits;
+        }
+        rules
+    }
+
+    /// Finds what blocks the fewest tasks with which a demand can start, and whether preemption would help.
+    fn diagnose_required_tasks(
+        &mut self,
+        shape: &Shape<'a>,
+        demand: &Demand<'a>,
+        run_priority: Option<u8>,
+        rules: RoomRules<'_>,
+    ) -> Diagnosis {
+        // The checks of quotas need the pool's account, which the model may not have read yet.
         self.load_account(PoolName::from_role(shape.role()));
         self.mark_claims_ahead_of(&demand.owner);
 
-        // Diagnose a request for exactly the required number of tasks. `up_to` alone would be satisfied with one.
         let n_tasks = demand.n_required();
         let request = PlacementRequest {
             required: n_tasks,
             is_gang: demand.is_gang,
             ..PlacementRequest::up_to(n_tasks, shape)
         };
-        let mut rules = RoomRules {
-            may_borrow_guarantees: demand.may_borrow_guarantees,
-            ..RoomRules::default()
-        };
-        if own_claim.is_some() {
-            // The demand's room is already assured, so it yields only to other assured claims and to the limits of
-            // its own pool. It need not yield to waiting claims, nor to the guarantees of other pools.
-            rules.claims = AvoidedClaims::Assured;
-            rules.quota = EnforcedQuotas::Limits;
-        }
         let mut diagnosis = self.diagnose_request(request, &demand.owner, rules);
         if demand.may_preempt && !diagnosis.cause.has_room() {
             diagnosis.n_victims = self.count_victims(request, run_priority, rules);
-        }
-
-        // Restore the model: book the room that was freed above again.
-        if let Some(task) = predecessor {
-            self.count_as_running(task);
-        }
-        if let Some((quota_consumer, claimed_room)) = &own_claim {
-            self.set_aside_all(*quota_consumer, claimed_room);
         }
         diagnosis
     }

@@ -19,9 +19,10 @@ use regency_resources::Milli;
 
 use super::Pass;
 use super::decisions::RoomSource;
+use super::lane::LaneState;
 use super::queue::LaneIndex;
 use crate::cluster::{Horizon, PoolName};
-use crate::demand::BidStatus;
+use crate::demand::{BidStatus, EffectiveBid};
 use crate::placement::Placement;
 use crate::remaining_quota::RemainingQuota;
 use crate::room_rules::{AvoidedOffers, RoomRules};
@@ -85,10 +86,7 @@ impl<'a> Pass<'_, 'a> {
         let Some(demand) = &lane.current_demand else {
             return;
         };
-        // The pool whose quota is charged, and whether it is charged for an app or for a run.
         let consumer = lane.consumer(role);
-
-        // Step 1: decide how many of the placed tasks the claim covers.
         let n_claimed = match source {
             // Other tasks are killed for this room, so all of it is claimed.
             RoomSource::Preemption => placement.len(),
@@ -98,21 +96,8 @@ impl<'a> Pass<'_, 'a> {
                 .max(demand.n_required()),
         };
         let (claimed_tasks, deferred_tasks) = placement.split_at(n_claimed);
+        let bid = pay_if_priced(lane, role, n_claimed);
 
-        // Step 2: if the pool has a price, pay for the claimed tasks from the budget of the run.
-        let bid = match lane.bid_in(role) {
-            BidStatus::Priced(bid) => Some(bid),
-            // A run that cannot afford the pool gets no placement there, so only `Free` is expected here.
-            BidStatus::Free | BidStatus::Unaffordable => None,
-        };
-        if let Some(bid) = bid
-            && let Some(bidder) = &demand.bidder
-        {
-            bidder.pay(role, bid.rate, n_claimed);
-        }
-
-        // Step 3: record the claim. An instance that replaces another takes over the resources of that predecessor, so
-        // it claims only what it needs beyond them.
         let claimed_room = self.room_needed_beyond_predecessor(lane_index, claimed_tasks);
         let whole_room = self.room_needed_beyond_predecessor(lane_index, placement);
         // Other apps and runs are kept out of the whole room. Otherwise pools of lower precedence could take the room
@@ -132,8 +117,7 @@ impl<'a> Pass<'_, 'a> {
                 .record_losing_bid(consumer.pool, &demand.owner, bid);
         }
 
-        // Step 4: update the allocator, which makes the offers to other frameworks and keeps its own accounts. It must
-        // not offer the room of the deferred tasks, but only the claimed tasks count towards fair shares.
+        // The allocator, which makes the offers to other frameworks, keeps its own accounts.
         for (node_index, resources) in deferred_tasks {
             let agent = &self.cluster.nodes[*node_index].agent.id;
             self.allocator.withhold_from_offers(role, agent, resources);
@@ -154,4 +138,15 @@ impl<'a> Pass<'_, 'a> {
             n_fitting
         }
     }
+}
+
+/// Pays for `n_tasks` tasks from the budget of the lane's current run, and returns its bid. `None` if the role has no
+/// price. A run that cannot afford the price gets no placement, and so never comes to pay.
+fn pay_if_priced(lane: &LaneState<'_>, role: &str, n_tasks: usize) -> Option<EffectiveBid> {
+    let bidder = lane.current_demand.as_ref()?.bidder.as_ref()?;
+    let BidStatus::Priced(bid) = lane.bid_in(role) else {
+        return None;
+    };
+    bidder.pay(role, bid.rate, n_tasks);
+    Some(bid)
 }

@@ -88,6 +88,17 @@ pub(super) struct PromisedRoom {
     pub(super) claimed_cpus: Milli,
 }
 
+impl PromisedRoom {
+    /// Reduces a demand by the tasks that fit into this room. With 2 cpus per task, offers for one task and a claim of
+    /// 6 cpus reduce it by 4.
+    pub(super) fn deduct_from(&self, demand: &mut Demand<'_>, cpus_per_task: Milli) {
+        let n_claimed = self.claimed_cpus.0 / cpus_per_task.0.max(1);
+        let n_promised = self.offered.len() + n_claimed as usize;
+        demand.count = demand.count.saturating_sub(n_promised);
+        demand.restart.n_lacking = demand.restart.n_lacking.saturating_sub(n_promised);
+    }
+}
+
 impl<'a> LaneState<'a> {
     /// A lane without the roles that `is_open` excludes.
     pub(super) fn new(lane: Lane<'a>, is_open: impl Fn(&str) -> bool) -> Self {
@@ -149,6 +160,12 @@ impl<'a> LaneState<'a> {
     pub(super) fn close_roles(&mut self, roles: &[&'a str]) {
         self.open_roles
             .retain(|open_role| !roles.contains(&open_role.role));
+    }
+
+    pub(super) fn forget_node_rankings(&mut self) {
+        for open_role in &mut self.open_roles {
+            open_role.ranked_nodes = None;
+        }
     }
 
     /// The `fits_nowhere_at` of a role; `None` if the tasks may fit, or the role is closed.

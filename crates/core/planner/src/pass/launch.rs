@@ -11,18 +11,15 @@
 //! its instances lacks room only because the room is offered to an *outside* framework, one that is not built in.
 
 use regency_resources::Resources;
-use regency_state::quota_amounts;
 
-use super::lane::OpenRole;
 use super::memory::continue_timer;
+use super::node_search::NodeSearch;
 use super::queue::LaneIndex;
 use super::{OFFER_WAIT_MAX, Pass};
-use crate::cluster::{Cluster, NodeIndex, PoolName};
+use crate::cluster::{NodeIndex, PoolName};
 use crate::placement::PORT_STRIDE;
-use crate::ranking::{NodeQueue, NodeRank, NodeRejection};
 use crate::remaining_quota::RemainingQuota;
-use crate::room_rules::RoomRules;
-use crate::shape::{Shape, quantities};
+use crate::shape::quantities;
 
 /// A seed decides which free ports a task takes. This prime moves the seeds of different passes apart, as
 /// `PORT_STRIDE` does for the launches of one pass.
@@ -42,18 +39,38 @@ impl<'a> Pass<'_, 'a> {
         let Some((node_index, resources)) = best else {
             return LaunchResult::NoRoom;
         };
-        let lane = &self.queue.lanes[lane_index];
-        // The search finds a node only for a lane with a single role, so the first open role is `role`.
-        let (Some(demand), Some(open_role)) = (&lane.current_demand, lane.open_roles.first())
-        else {
+        if self.continue_wait_for_better_agent(lane_index, node_index) {
+            return LaunchResult::BetterAgentOffered;
+        }
+        let Some(demand) = &self.queue.lanes[lane_index].current_demand else {
             return LaunchResult::NoRoom;
         };
-        // The search has also noted the app's lowest instance count among the nodes whose room is offered to outside
-        // frameworks. If that is lower than on the chosen node, the launch waits briefly for those offers to return.
-        let node = &self.cluster.nodes[node_index];
-        if let Some(shape) = &open_role.shape
+        let n_tasks = 1;
+        self.decisions
+            .add_offer(&demand.owner, role, node_index, &resources, n_tasks);
+        self.count_launch(lane_index, role, node_index, &resources);
+        let remaining = self.queue.lanes[lane_index].current_demand.as_ref();
+        if remaining.is_some_and(|demand| demand.count == 0) {
+            self.queue.advance_to_next_demand(lane_index);
+        }
+        LaunchResult::Launched
+    }
+
+    /// Starts or continues an app's wait for an offered node that has fewer of its instances than `chosen_node`.
+    /// Returns false if the search has found no such node, or the wait is over.
+    fn continue_wait_for_better_agent(
+        &mut self,
+        lane_index: LaneIndex,
+        chosen_node: NodeIndex,
+    ) -> bool {
+        let lane = &self.queue.lanes[lane_index];
+        let chosen_agent = &self.cluster.nodes[chosen_node].agent.id;
+        // The search finds a node only for a lane with a single role.
+        if let Some(open_role) = lane.open_roles.first()
+            && let Some(demand) = &lane.current_demand
+            && let Some(shape) = &open_role.shape
             && let Some(fewest_instances) = open_role.fewest_instances_on_offered_node
-            && fewest_instances < shape.n_instances_on(&node.agent.id)
+            && fewest_instances < shape.n_instances_on(chosen_agent)
         {
             let wait_time = continue_timer(
                 &self.previous_timers.waits_for_better_agent,
@@ -64,19 +81,9 @@ impl<'a> Pass<'_, 'a> {
             // `hostname:GROUP_BY` keeps the counts even among the hosts that have an instance. If the
             // better host is one of them, the wait has no time limit.
             let must_keep_hosts_even = shape.is_spread_over_hosts() && fewest_instances > 0;
-            if wait_time < OFFER_WAIT_MAX || must_keep_hosts_even {
-                return LaunchResult::BetterAgentOffered;
-            }
+            return wait_time < OFFER_WAIT_MAX || must_keep_hosts_even;
         }
-        let n_tasks = 1;
-        self.decisions
-            .add_offer(&demand.owner, role, node_index, &resources, n_tasks);
-        self.count_launch(lane_index, role, node_index, &resources);
-        let remaining = self.queue.lanes[lane_index].current_demand.as_ref();
-        if remaining.is_some_and(|demand| demand.count == 0) {
-            self.queue.advance_to_next_demand(lane_index);
-        }
-        LaunchResult::Launched
+        false
     }
 
     /// The best node on which one task can launch now, and the resources that the task takes there.
@@ -90,7 +97,6 @@ impl<'a> Pass<'_, 'a> {
     ) -> Option<(NodeIndex, Resources)> {
         let rules = self.room_rules(lane_index).for_launch();
         let lane = &mut self.queue.lanes[lane_index];
-        // `fits_nowhere_at` is set if an earlier search has shown that the task fits on no node.
         let fits_nowhere = lane.open_role(role)?.fits_nowhere_at.is_some();
         // Some demands, such as gangs, never launch in this step. They first get a claim, which keeps
         // room for them on named agents.
@@ -157,76 +163,6 @@ impl<'a> Pass<'_, 'a> {
             let agent = &self.cluster.nodes[node_index].agent.id;
             self.allocator.charge(&framework.id, role, agent, resources);
         }
-    }
-}
-
-/// The search for the best node on which one task has room now.
-struct NodeSearch<'s, 'a> {
-    cluster: &'s Cluster<'a>,
-    rules: RoomRules<'s>,
-    remaining_quota: &'s RemainingQuota,
-    /// Whether the pool's remaining quota is exhausted, so that only reserved resources can be used.
-    is_reserved_only: bool,
-    /// The agent on which the same work has just failed, and which therefore ranks lower.
-    failed_on: Option<&'s str>,
-    seed: u64,
-}
-
-impl<'a> NodeSearch<'_, 'a> {
-    /// The best node, and the resources that the task takes there. Some nodes may lack room only because it is
-    /// offered to outside frameworks. The fewest instances that the app has on such a node are noted in `open_role`,
-    /// so that the launch can wait for that node.
-    fn find_best(&self, open_role: &mut OpenRole<'a>) -> Option<(NodeIndex, Resources)> {
-        let cluster = self.cluster;
-        let shape = open_role.shape.as_ref()?;
-        let pool = PoolName::from_role(open_role.role);
-        let rank = |node_index: NodeIndex| {
-            NodeRank::new(&cluster.nodes[node_index], shape, self.failed_on)
-        };
-        let queue = open_role.ranked_nodes.get_or_insert_with(|| {
-            if self.is_reserved_only {
-                let nodes = cluster.nodes_with_reservations().iter().copied();
-                NodeQueue::new(cluster.candidate_nodes(nodes, shape, self.rules), rank)
-            } else {
-                let nodes = 0..cluster.nodes.len();
-                NodeQueue::new(cluster.candidate_nodes(nodes, shape, self.rules), rank)
-            }
-        });
-        queue.find_best(shape, rank, |node_index| {
-            let room = cluster.usable_room(node_index, pool, self.rules);
-            let fit = cluster.fit(node_index, shape, &room, self.seed);
-            let is_app = shape.instances.is_some();
-            if fit.is_err() && is_app && self.has_offered_room(node_index, open_role.role, shape) {
-                // This node is rejected below, but `launch` may decide to wait for it.
-                let n_app_instances = rank(node_index).n_app_instances;
-                let fewest = open_role
-                    .fewest_instances_on_offered_node
-                    .get_or_insert(n_app_instances);
-                *fewest = n_app_instances.min(*fewest);
-            }
-            let resources = fit?;
-            self.remaining_quota
-                .check(&quota_amounts(&resources))
-                .map_err(|_| NodeRejection::Quota)?;
-            Ok(resources)
-        })
-    }
-
-    /// Whether a task would have room on a node if the offers to outside frameworks returned.
-    fn has_offered_room(&self, node_index: NodeIndex, role: &str, shape: &Shape<'_>) -> bool {
-        let cluster = self.cluster;
-        let mut offered = cluster.nodes[node_index]
-            .availability()
-            .newly_offered
-            .clone();
-        for offer in cluster.outside_offers(node_index) {
-            offered += &offer.resources;
-        }
-        if offered.is_empty() {
-            return false;
-        }
-        let room = cluster.usable_room(node_index, PoolName::from_role(role), self.rules) + offered;
-        cluster.task_fits(node_index, shape, &room)
     }
 }
 

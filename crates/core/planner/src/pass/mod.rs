@@ -35,6 +35,7 @@ mod lane;
 mod launch;
 mod memory;
 mod no_fit_cache;
+mod node_search;
 mod offer_wait;
 mod outline;
 mod preempt;

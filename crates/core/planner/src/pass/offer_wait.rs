@@ -44,29 +44,12 @@ impl<'a> Pass<'_, 'a> {
         role: &'a str,
         placement: &Placement,
     ) {
-        let lane = &self.queue.lanes[lane_index];
-        let consumer = lane.consumer(role);
-
-        // First, wait for the offers that use up the quota. An offer counts against quotas, so it can block the launch
-        // even if it is on another node.
-        //
-        // `placement` was found under these rules, which assume that all offers have returned.
-        let placement_rules = self.room_rules(lane_index).for_waiting();
-        // `for_launch` keeps the same agents in view, but looks at the present, in which the offers still count. If the
-        // quota is too small under these rules, offers may be in the way.
-        let immediate_launch_rules = placement_rules.for_launch();
-        let quota_now = RemainingQuota::new(&self.cluster, consumer.pool, immediate_launch_rules);
-        if let Err(shortage) = quota_now.check(&quantities(lane.amounts)) {
-            let quota = match shortage {
-                Shortage::Limit(_) => ExhaustedQuota::LimitOf(consumer.pool),
-                // The pool is within its limit, but the free resources are kept for the guarantees of other pools.
-                _ => ExhaustedQuota::Guarantees,
-            };
+        let consumer = self.queue.lanes[lane_index].consumer(role);
+        // An offer counts against quotas, so it can block the launch even if it is on another node.
+        if let Some(quota) = self.quota_blocking_launch(lane_index, consumer.pool) {
             self.wait_for_offers_that_exhaust(quota);
         }
 
-        // Second, wait for the offers on the chosen nodes, and set their room aside. An instance that replaces another
-        // need not wait for the room that the old one will free.
         let room = self.room_needed_beyond_predecessor(lane_index, placement);
         self.keep_overlapping_waiting_claim(lane_index, consumer.pool, &room);
         for (node_index, resources) in room {
@@ -76,6 +59,23 @@ impl<'a> Pass<'_, 'a> {
             // The allocator has its own accounts. Keep it from offering the room to outside frameworks.
             let agent = &self.cluster.nodes[node_index].agent.id;
             self.allocator.withhold_from_offers(role, agent, &resources);
+        }
+    }
+
+    /// The quota that is too small for one task of the lane now, while the outstanding offers still count against it.
+    fn quota_blocking_launch(
+        &self,
+        lane_index: LaneIndex,
+        pool: PoolName<'a>,
+    ) -> Option<ExhaustedQuota<'a>> {
+        // These rules cover the same agents as in `place_for_offer_wait`, but look at the present.
+        let rules = self.room_rules(lane_index).for_waiting().for_launch();
+        let one_task = quantities(self.queue.lanes[lane_index].amounts);
+        let quota_now = RemainingQuota::new(&self.cluster, pool, rules);
+        match quota_now.check(&one_task).err()? {
+            Shortage::Limit(_) => Some(ExhaustedQuota::LimitOf(pool)),
+            // The pool is within its limit, but the free resources are kept for the guarantees of other pools.
+            _ => Some(ExhaustedQuota::Guarantees),
         }
     }
 

@@ -88,50 +88,52 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
         decisions: Decisions::default(),
     };
 
-    // Step 1: account for the offers that earlier passes made and that are still unanswered.
     let backlogs = pass.add_engine_offers(input.assignments);
-    // An offer to another framework is overdue if work has waited too long for its resources. A claim of a pool that
-    // ranks at least as high as the offer's pool may then rescind it.
     pass.mark_overdue_offers();
     let overloaded = OverloadedEngines {
         services: backlogs.services >= BACKLOG_MAX && !app_lanes.is_empty(),
         jobs: backlogs.jobs >= BACKLOG_MAX && !run_lanes.is_empty(),
     };
-
-    // Step 2: load the work of the engines. The lanes of apps are added now, because step 3 serves some of them, but
-    // they do not compete for turns until step 4.
-    pass.add_lanes(app_lanes, SERVICES);
-    // The resources of an instance that is being killed will soon be free. They count as such only once the service
-    // engine has seen the kill; otherwise the engine might still request them for a replacement.
-    let state_seen_by_services = apps.as_ref().and_then(|it| it.state_seen_by_engine);
-    pass.count_killed_instances_as_ending(state_seen_by_services);
-    // This adds only what job runs already hold: their running tasks and their claims. Their lanes follow in step 4.
+    pass.add_apps(app_lanes, apps.as_ref());
     pass.add_runs(runs.as_mut(), input.uses_pools);
 
-    // Step 3: preempt for limits and guarantees, and serve the apps that need no turn, such as those that restart an
-    // instance.
-    //
-    // Serving a restart charges the pool for the replacement while the old instance may still be charged too. So the
-    // limits are checked first. Otherwise that double charge could make a pool seem to be above its limit.
-    let mut kills = pass.cluster.preempt_above_limits();
-    pass.serve_apps_before_turns(apps.as_ref());
-    kills.extend(pass.cluster.preempt_for_frameworks());
-    // The model counts all victims as killed. If some must wait for the next pass, no turns are
-    // given, since they would count on that room.
-    let are_all_kills_planned = kills.len() <= QUOTA_VICTIMS_MAX;
-    kills.truncate(QUOTA_VICTIMS_MAX);
-    let no_claimant = None;
-    pass.decisions
-        .add_preemptions(&pass.cluster, kills, no_claimant);
+    let are_all_kills_planned = pass.enforce_quotas_and_serve_apps(apps.as_ref());
 
-    // Step 4: add the lanes of runs to those of apps, and let all of them compete for turns.
     pass.enqueue_lanes(run_lanes, overloaded);
+    // The model counts all victims as killed. If some must wait for the next pass, no turns are given, since they would
+    // count on that room.
     let is_complete = are_all_kills_planned && pass.take_turns() == EndOfTurns::AllServed;
     pass.finish(PassCoverage {
         is_complete,
         has_backlog: overloaded.services || overloaded.jobs,
         are_runs_known,
     })
+}
+
+impl<'a> Pass<'_, 'a> {
+    /// Adds the lanes of apps, and the room of their ending instances. They are needed earlier than the lanes of runs,
+    /// because some apps are served before the first turn.
+    fn add_apps(&mut self, lanes: Vec<Lane<'a>>, apps: Option<&AppDemands<'a>>) {
+        self.add_lanes(lanes, SERVICES);
+        self.count_killed_instances_as_ending(apps.and_then(|it| it.state_seen_by_engine));
+    }
+
+    /// Preempts for limits and guarantees, and serves the apps that need no turn, such as those that restart an
+    /// instance. Returns whether all kills fit into the plan.
+    fn enforce_quotas_and_serve_apps(&mut self, apps: Option<&AppDemands<'a>>) -> bool {
+        // Limits are checked first. A restart charges the pool for the replacement while the old instance may still be
+        // charged too, which could make the pool seem to be above its limit.
+        let mut kills = self.cluster.preempt_above_limits();
+        self.serve_apps_before_turns(apps);
+        kills.extend(self.cluster.preempt_for_frameworks());
+
+        let are_all_kills_planned = kills.len() <= QUOTA_VICTIMS_MAX;
+        kills.truncate(QUOTA_VICTIMS_MAX);
+        let no_claimant = None;
+        self.decisions
+            .add_preemptions(&self.cluster, kills, no_claimant);
+        are_all_kills_planned
+    }
 }
 
 /// Makes an engine a client of the allocator in the roles of its lanes.

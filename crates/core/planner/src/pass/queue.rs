@@ -62,13 +62,6 @@ struct Urgency {
     priority: Option<u8>,
 }
 
-/// The number of tasks that fit into the offers and the claim of an app or run.
-fn n_promised_tasks(promised: &PromisedRoom, cpus_per_task: Milli) -> usize {
-    // Offers are listed once for each task, but a claim is only an amount of resources.
-    let n_claimed = promised.claimed_cpus.0 / cpus_per_task.0.max(1);
-    promised.offered.len() + n_claimed as usize
-}
-
 impl<'a> LaneQueue<'a> {
     /// Lets a lane compete in its roles. `is_priced` is whether a role has a price.
     pub(super) fn enqueue(&mut self, lane_index: LaneIndex, is_priced: impl Fn(&str) -> bool) {
@@ -183,45 +176,34 @@ impl<'a> LaneQueue<'a> {
     /// A run that then lacks nothing is skipped. If no demand remains, the lane is left without a current demand.
     pub(super) fn advance_to_next_demand(&mut self, lane_index: LaneIndex) {
         let lane = &mut self.lanes[lane_index];
-        // `failed_on` is the agent on which an app or run has just failed, and which it therefore tries to avoid.
         let previously_avoided_agent = lane
             .current_demand
             .take()
             .and_then(|demand| demand.failed_on);
         lane.has_read_first_demand = true;
         let is_app = lane.is_app();
-        // `amounts` lists the cpus, memory, disk and GPUs that one task needs.
         let [cpus_per_task, ..] = lane.amounts;
         for mut demand in lane.further_demands.by_ref() {
-            // First subtract the tasks for which earlier passes have found room.
             let promised = self
                 .promised_by_owner
                 .remove(&demand.owner)
                 .unwrap_or_default();
-            let n_promised = n_promised_tasks(&promised, cpus_per_task);
+            promised.deduct_from(&mut demand, cpus_per_task);
             if !is_app {
                 // The offered tasks are about to launch, so they already count against their submitter.
                 *self.n_running.entry(lane.submitter).or_default() += promised.offered.len();
             }
-            demand.count = demand.count.saturating_sub(n_promised);
-            // An app also counts all instances that it lacks, including those that cannot be launched yet, in order
-            // to keep room for them. The promised room reduces that number too.
-            demand.restart.n_lacking = demand.restart.n_lacking.saturating_sub(n_promised);
-
-            // Then make the demand current, unless it needs nothing more. An app is never skipped: even with nothing to
-            // launch, it may have room to keep or an instance to stop.
-            if demand.count > 0 || is_app {
-                if demand.failed_on != previously_avoided_agent {
-                    // Each open role caches its nodes (agents) in the order of preference. That order depends on the
-                    // agent to avoid, so it must be built again.
-                    for open_role in &mut lane.open_roles {
-                        open_role.ranked_nodes = None;
-                    }
-                }
-                lane.current_demand = Some(demand);
-                lane.promised = promised;
-                return;
+            // An app is never skipped: even with nothing to launch, it may have room to keep or an instance to stop.
+            if demand.count == 0 && !is_app {
+                continue;
             }
+            // The agent on which a demand has just failed ranks lower for it.
+            if demand.failed_on != previously_avoided_agent {
+                lane.forget_node_rankings();
+            }
+            lane.current_demand = Some(demand);
+            lane.promised = promised;
+            return;
         }
     }
 

@@ -34,7 +34,6 @@ impl Decisions<'_> {
         now: ClusterTime,
     ) -> Vec<ClaimChange> {
         let state = cluster.state;
-        // An app claims the room of its ending instances, to keep it for their successors.
         let (unchanged_app_claims, changed_app_claims): (Vec<_>, Vec<_>) = self
             .kept_rooms
             .iter()
@@ -42,42 +41,38 @@ impl Decisions<'_> {
             .partition(|request| is_up_to_date(state, request, now));
         // The changes are applied in order, so releases come first: an app's changed claim is released here, and stored
         // again below.
-        let mut changes = self.releases(cluster, &unchanged_app_claims);
+        let mut batch = ClaimBatch {
+            changes: self.releases(cluster, &unchanged_app_claims),
+            offered_room: self.offered_untouched_claims(state),
+            run_claims_to_offer: Vec::new(),
+        };
 
-        // The following steps add up all claimed room that is in offers. The last step needs that sum.
-        let mut offered_room = self.offered_untouched_claims(state);
-
-        // Store the claims of apps, and offer the parts in which instances can start.
-        changes.extend(self.offers_for_successors(cluster, &mut offered_room));
-        changes.extend(changed_app_claims.into_iter().map(ClaimChange::Put));
-
-        // Store the assured claims of runs, and then the waiting claims.
-        let run_claims_to_offer =
-            self.put_run_claims(cluster, now, &mut changes, &mut offered_room);
-        changes.extend(self.waiting_claim_changes(cluster, now));
-
-        // Runs get their offers last, and only if their claims fit beside all the room that is offered already.
-        changes.extend(self.offers_of_run_claims(cluster, &run_claims_to_offer, offered_room));
-        changes
-    }
-
-    /// Offers apps the part of their kept room in which a successor can start now, and adds it to `offered_room`. That
-    /// part becomes a second claim, under the app's `starting_key`, so that the rest stays kept without an offer.
-    fn offers_for_successors(
-        &self,
-        cluster: &Cluster<'_>,
-        offered_room: &mut OfferedClaims,
-    ) -> Vec<ClaimChange> {
-        let mut changes = Vec::new();
+        // The room in which an app's successors can start now becomes a second claim, so that the rest of its kept room
+        // stays without an offer.
         for (owner, room) in &self.restarts {
-            let request = ClaimRequest {
+            batch.put_and_offer(ClaimRequest {
                 owner: owner.starting_key(),
                 ..room.assured_claim(cluster, owner)
-            };
-            offered_room.add(&request.role, &request.resources);
-            changes.push(ClaimChange::Put(request));
-            changes.push(ClaimChange::Offer(owner.starting_key()));
+            });
         }
+        for request in changed_app_claims {
+            batch.put(request);
+        }
+        for claim in &self.retained_run_claims {
+            batch.retain_run_claim(state, claim, now);
+        }
+        for claim in &self.new_run_claims {
+            batch.put_new_run_claim(claim.room.assured_claim(cluster, &claim.owner));
+        }
+
+        let ClaimBatch {
+            mut changes,
+            offered_room,
+            run_claims_to_offer,
+        } = batch;
+        changes.extend(self.waiting_claim_changes(cluster, now));
+        // Runs get their offers last, and only if their claims fit beside all the room that is offered already.
+        changes.extend(self.offers_of_run_claims(cluster, &run_claims_to_offer, offered_room));
         changes
     }
 
@@ -128,47 +123,6 @@ impl Decisions<'_> {
             .collect()
     }
 
-    /// Stores the assured claims of runs, both those retained from earlier passes and the new ones. It has three
-    /// results:
-    ///
-    /// - `changes` gets a `Put` for each claim that is new or must be renewed.
-    /// - `offered_room` gets the parts that already have an offer.
-    /// - The returned requests have the remaining parts, which still need an offer.
-    fn put_run_claims(
-        &self,
-        cluster: &Cluster<'_>,
-        now: ClusterTime,
-        changes: &mut Vec<ClaimChange>,
-        offered_room: &mut OfferedClaims,
-    ) -> Vec<ClaimRequest> {
-        let state = cluster.state;
-        let mut unoffered = Vec::new();
-        for claim in &self.retained_run_claims {
-            let mut request = to_request(claim);
-            if is_expiring(claim, now) {
-                // A renewed claim needs all its offers again, because renewal detaches them from it.
-                changes.push(ClaimChange::Put(request.clone()));
-            } else {
-                let needs_offer =
-                    |agent: &AgentId| state.unoffered_parts(claim).any(|(id, _)| id == agent);
-                // The parts that need an offer stay in `request`, and the others move to `offered_room`.
-                let offered_parts = request
-                    .resources
-                    .extract_if(.., |agent, _| !needs_offer(agent));
-                offered_room.add(&claim.role, &offered_parts.collect());
-            }
-            if !request.resources.is_empty() {
-                unoffered.push(request);
-            }
-        }
-        for claim in &self.new_run_claims {
-            let request = claim.room.assured_claim(cluster, &claim.owner);
-            changes.push(ClaimChange::Put(request.clone()));
-            unoffered.push(request);
-        }
-        unoffered
-    }
-
     /// Stores the waiting claims that are new, have moved or are about to expire.
     fn waiting_claim_changes(&self, cluster: &Cluster<'_>, now: ClusterTime) -> Vec<ClaimChange> {
         let state = cluster.state;
@@ -204,6 +158,52 @@ impl Decisions<'_> {
         // the end of the list, so they are the first to be left to a later pass.
         changes.truncate(NEW_CLAIMS_MAX);
         changes
+    }
+}
+
+/// The changes so far, and what is needed to decide on the offers to runs afterwards.
+struct ClaimBatch {
+    changes: Vec<ClaimChange>,
+    /// The claimed room that has an offer, or gets one by `changes`.
+    offered_room: OfferedClaims,
+    /// The assured claims of runs, each with only the parts that still need an offer.
+    run_claims_to_offer: Vec<ClaimRequest>,
+}
+
+impl ClaimBatch {
+    fn put(&mut self, request: ClaimRequest) {
+        self.changes.push(ClaimChange::Put(request));
+    }
+
+    fn put_and_offer(&mut self, request: ClaimRequest) {
+        let offer = ClaimChange::Offer(request.owner.clone());
+        self.offered_room.add(&request.role, &request.resources);
+        self.put(request);
+        self.changes.push(offer);
+    }
+
+    fn put_new_run_claim(&mut self, request: ClaimRequest) {
+        self.put(request.clone());
+        self.run_claims_to_offer.push(request);
+    }
+
+    /// Renews the stored claim of a run if that is due, and notes which of its parts need an offer.
+    fn retain_run_claim(&mut self, state: &State, claim: &Claim, now: ClusterTime) {
+        let mut request = to_request(claim);
+        if is_expiring(claim, now) {
+            // A renewed claim needs all its offers again, because renewal detaches them from it.
+            self.put(request.clone());
+        } else {
+            let has_offer =
+                |agent: &AgentId| state.unoffered_parts(claim).all(|(id, _)| id != agent);
+            let offered_parts = request
+                .resources
+                .extract_if(.., |agent, _| has_offer(agent));
+            self.offered_room.add(&claim.role, &offered_parts.collect());
+        }
+        if !request.resources.is_empty() {
+            self.run_claims_to_offer.push(request);
+        }
     }
 }
 
