@@ -18,7 +18,7 @@ use regency_state::model::Agent;
 use regency_state::{
     ClearSuspicion, Command, MarkAgentUnreachable, RescindOffers, State, SuspectAgents,
 };
-use regency_types::{AgentId, BatchLimit, ClusterTime, split_into_batches};
+use regency_types::{AgentId, BatchLimit, ClusterTime, OfferId, split_into_batches};
 
 use crate::pacing::retry_after;
 
@@ -62,6 +62,47 @@ impl Presence {
             ..self
         }
     }
+
+    fn silent_since(self, now: ClusterTime) -> ClusterTime {
+        let silent_ms = u64::try_from(self.silent.as_millis()).unwrap_or(u64::MAX);
+        ClusterTime(now.0.saturating_sub(silent_ms))
+    }
+}
+
+/// The commands to propose about silent agents, found by checking every agent. A leader gets the
+/// same from its [`LivenessSchedule`](crate::liveness_schedule::LivenessSchedule).
+#[must_use]
+pub fn judge(
+    state: &State,
+    now: ClusterTime,
+    timeout: Duration,
+    presence: impl Fn(&AgentId) -> Presence,
+) -> Vec<Command> {
+    let registered = state.agents().filter(|it| it.is_registered());
+    let agents = registered.map(|it| (it.as_ref(), presence(&it.id)));
+    judge_agents(state, now, timeout, agents.collect())
+}
+
+/// As [`judge`], for some registered agents. They must include all that have had no contact with
+/// this leader.
+pub(crate) fn judge_agents(
+    state: &State,
+    now: ClusterTime,
+    timeout: Duration,
+    agents: Vec<(&Agent, Presence)>,
+) -> Vec<Command> {
+    let n_without_contact = agents.iter().filter(|(_, it)| !it.has_had_contact).count();
+    let thresholds = Thresholds::new(state, timeout, n_without_contact);
+    let mut findings = Findings::default();
+    for (agent, presence) in agents {
+        let judgement = thresholds.judge(agent, presence, now);
+        findings.add(&agent.id, judgement, presence.silent_since(now));
+        if presence.left && presence.silent >= OFFER_GRACE {
+            let offers = agent.offers.iter().chain(&agent.inverse_offers);
+            findings.offers_to_rescind.extend(offers.copied());
+        }
+    }
+    findings.into_commands(marked_max(state.n_agents()))
 }
 
 /// The conclusion from one agent's silence.
@@ -204,6 +245,60 @@ fn is_leadership_unsteady(state: &State) -> bool {
     term - last_complete.unwrap_or(0) > INCOMPLETE_TERMS_MIN
 }
 
+/// The judgements of one round, grouped by the command that carries them out.
+#[derive(Default)]
+struct Findings {
+    to_clear: Vec<AgentId>,
+    /// Each with the start of its silence.
+    to_suspect: Vec<(AgentId, ClusterTime)>,
+    /// One is enough: repeating a suspicion changes nothing but cluster time, which the next leader continues from the
+    /// newest entry.
+    repeated_suspicion: Option<(AgentId, ClusterTime)>,
+    offers_to_rescind: Vec<OfferId>,
+    /// Each with the start of its suspicion.
+    to_mark_unreachable: Vec<(ClusterTime, AgentId)>,
+}
+
+impl Findings {
+    fn add(&mut self, agent: &AgentId, judgement: Judgement, silent_since: ClusterTime) {
+        let suspicion = || (agent.clone(), silent_since);
+        match judgement {
+            Judgement::Unchanged => {}
+            Judgement::Suspect => self.to_suspect.push(suspicion()),
+            Judgement::ClearSuspicion => self.to_clear.push(agent.clone()),
+            Judgement::RestartSuspicion => {
+                self.to_clear.push(agent.clone());
+                self.to_suspect.push(suspicion());
+            }
+            Judgement::RepeatSuspicion => self.repeated_suspicion = Some(suspicion()),
+            Judgement::MarkUnreachable(since) => {
+                self.to_mark_unreachable.push((since, agent.clone()));
+            }
+        }
+    }
+
+    fn into_commands(mut self, n_marked_max: usize) -> Vec<Command> {
+        let mut commands = clear_commands(self.to_clear);
+        self.to_suspect.extend(self.repeated_suspicion);
+        let suspicion_bytes =
+            |(agent, _): &(AgentId, ClusterTime)| ID_OVERHEAD_BYTES + agent.as_str().len();
+        for agents in split_into_batches(self.to_suspect, ENTRY_MAX, suspicion_bytes) {
+            commands.push(Command::SuspectAgents(SuspectAgents { agents }));
+        }
+        for offers in split_into_batches(self.offers_to_rescind, ENTRY_MAX, |_| ID_OVERHEAD_BYTES) {
+            commands.push(Command::RescindOffers(RescindOffers { offers }));
+        }
+        // The agents that have been suspected for longest are marked first.
+        self.to_mark_unreachable.sort();
+        for (_, agent) in self.to_mark_unreachable.into_iter().take(n_marked_max) {
+            commands.push(Command::MarkAgentUnreachable(MarkAgentUnreachable {
+                agent,
+            }));
+        }
+        commands
+    }
+}
+
 /// The commands that clear the suspicion of those of these agents that are suspected.
 #[must_use]
 pub fn clear_suspicions<'a>(agents: impl Iterator<Item = &'a Arc<Agent>>) -> Vec<Command> {
@@ -219,81 +314,6 @@ fn clear_commands(agents: Vec<AgentId>) -> Vec<Command> {
         .into_iter()
         .map(|agents| Command::ClearSuspicion(ClearSuspicion { agents }))
         .collect()
-}
-
-/// The commands to propose about silent agents, found by checking every agent. A leader gets the
-/// same from its [`LivenessSchedule`](crate::liveness_schedule::LivenessSchedule).
-#[must_use]
-pub fn judge(
-    state: &State,
-    now: ClusterTime,
-    timeout: Duration,
-    presence: impl Fn(&AgentId) -> Presence,
-) -> Vec<Command> {
-    let registered = state.agents().filter(|it| it.is_registered());
-    let agents = registered.map(|it| (it.as_ref(), presence(&it.id)));
-    judge_agents(state, now, timeout, agents.collect())
-}
-
-/// As [`judge`], for some registered agents. They must include all that have had no contact with
-/// this leader.
-pub(crate) fn judge_agents(
-    state: &State,
-    now: ClusterTime,
-    timeout: Duration,
-    agents: Vec<(&Agent, Presence)>,
-) -> Vec<Command> {
-    let n_without_contact = agents.iter().filter(|(_, it)| !it.has_had_contact).count();
-    let thresholds = Thresholds::new(state, timeout, n_without_contact);
-    let mut to_suspect = Vec::new();
-    let mut to_clear = Vec::new();
-    let mut to_mark_unreachable = Vec::new();
-    let mut offers = Vec::new();
-    let mut repeated_suspicion = None;
-    for (agent, presence) in agents {
-        let silent_ms = u64::try_from(presence.silent.as_millis()).unwrap_or(u64::MAX);
-        let silent_since = ClusterTime(now.0.saturating_sub(silent_ms));
-        let suspicion = || (agent.id.clone(), silent_since);
-        match thresholds.judge(agent, presence, now) {
-            Judgement::Unchanged => {}
-            Judgement::Suspect => to_suspect.push(suspicion()),
-            Judgement::ClearSuspicion => to_clear.push(agent.id.clone()),
-            Judgement::RestartSuspicion => {
-                to_clear.push(agent.id.clone());
-                to_suspect.push(suspicion());
-            }
-            Judgement::RepeatSuspicion => repeated_suspicion = Some(suspicion()),
-            Judgement::MarkUnreachable(since) => {
-                to_mark_unreachable.push((since, agent.id.clone()))
-            }
-        }
-        if presence.left && presence.silent >= OFFER_GRACE {
-            offers.extend(agent.offers.iter().chain(&agent.inverse_offers).copied());
-        }
-    }
-    // Repeating a suspicion changes nothing but cluster time, which the next leader continues from the newest entry. So
-    // one repeated suspicion is enough.
-    to_suspect.extend(repeated_suspicion);
-    let mut commands = clear_commands(to_clear);
-    let suspicion_bytes =
-        |(agent, _): &(AgentId, ClusterTime)| ID_OVERHEAD_BYTES + agent.as_str().len();
-    for agents in split_into_batches(to_suspect, ENTRY_MAX, suspicion_bytes) {
-        commands.push(Command::SuspectAgents(SuspectAgents { agents }));
-    }
-    for batch in split_into_batches(offers, ENTRY_MAX, |_| ID_OVERHEAD_BYTES) {
-        commands.push(Command::RescindOffers(RescindOffers { offers: batch }));
-    }
-    // The agents that have been suspected for longest are marked first.
-    to_mark_unreachable.sort();
-    for (_, agent) in to_mark_unreachable
-        .into_iter()
-        .take(marked_max(state.n_agents()))
-    {
-        commands.push(Command::MarkAgentUnreachable(MarkAgentUnreachable {
-            agent,
-        }));
-    }
-    commands
 }
 
 /// Computes how long an agent has been silent: the time since the last contact, or since the leader began to serve,

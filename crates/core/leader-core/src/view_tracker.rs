@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regency_allocator::{AgentView, ClusterView, FrameworkRole};
+use regency_allocator::{AgentView, ClusterView, FrameworkRole, FrameworkView};
 use regency_resources::{Reservation, Resource, ResourceKey, Resources, Sign, Tally, Value, role};
 use regency_state::model::{Agent, Framework};
 use regency_state::{Difference, State, differences, is_charged};
@@ -79,18 +79,7 @@ impl ViewTracker {
             self.adjust_allocation(sign, &offer.framework, &offer.role, &offer.resources);
         }
         for (id, is_attached) in attachments {
-            let changed = if is_attached {
-                self.attached.insert(id.clone())
-            } else {
-                self.attached.remove(&id)
-            };
-            // Only an attached agent adds to the headroom.
-            if changed && let Some(agent) = after.agent(&id) {
-                let was_attached = !is_attached;
-                self.totals
-                    .adjust_by_agent(Sign::Minus, agent, was_attached);
-                self.totals.adjust_by_agent(Sign::Plus, agent, is_attached);
-            }
+            self.follow_attachment(id, is_attached);
         }
     }
 
@@ -98,6 +87,21 @@ impl ViewTracker {
     pub fn changed_agents<'s>(&'s self, after: &'s State) -> impl Iterator<Item = &'s AgentId> {
         let changes = after.agents_since(&self.state);
         changes.filter_map(|it| Some(&it.after?.id))
+    }
+
+    fn follow_attachment(&mut self, id: AgentId, is_attached: bool) {
+        let changed = if is_attached {
+            self.attached.insert(id.clone())
+        } else {
+            self.attached.remove(&id)
+        };
+        // Only an attached agent adds to the headroom.
+        if changed && let Some(agent) = self.state.agent(&id) {
+            let was_attached = !is_attached;
+            self.totals
+                .adjust_by_agent(Sign::Minus, agent, was_attached);
+            self.totals.adjust_by_agent(Sign::Plus, agent, is_attached);
+        }
     }
 
     fn follow_executors(&mut self, agent: Difference<'_, Agent>) {
@@ -175,22 +179,7 @@ impl ViewTracker {
         }
         let frameworks = state.frameworks().map(|framework| {
             let is_connected = connected.contains(&framework.id);
-            let roles = self.roles(framework);
-            let filters = &framework.filters;
-            match only {
-                Some(only) => {
-                    // Filters are kept by agent, and a partial round needs only those of its agents.
-                    let filters = only.iter().filter_map(|id| filters.get_key_value(id));
-                    allocation::framework_view(state, framework, is_connected, roles, filters)
-                }
-                None => allocation::framework_view(
-                    state,
-                    framework,
-                    is_connected,
-                    roles,
-                    filters.iter(),
-                ),
-            }
+            self.framework_view(framework, is_connected, only)
         });
         let mut view = ClusterView {
             agents,
@@ -199,6 +188,26 @@ impl ViewTracker {
         };
         allocation::withhold_claims(state, &claimed, &mut view);
         view
+    }
+
+    fn framework_view(
+        &self,
+        framework: &Framework,
+        is_connected: bool,
+        only: Option<&BTreeSet<AgentId>>,
+    ) -> FrameworkView {
+        let state = &self.state;
+        let roles = self.roles(framework);
+        if let Some(only) = only {
+            // Filters are kept by agent, and a partial round needs only those of its agents.
+            let filters = only
+                .iter()
+                .filter_map(|id| framework.filters.get_key_value(id));
+            allocation::framework_view(state, framework, is_connected, roles, filters)
+        } else {
+            let filters = framework.filters.iter();
+            allocation::framework_view(state, framework, is_connected, roles, filters)
+        }
     }
 
     /// The totals of the agents that a partial round leaves out. The resources that are `claimed` on these agents are
