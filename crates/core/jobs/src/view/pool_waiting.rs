@@ -148,47 +148,32 @@ impl<'a> View<'a> {
     /// A cause in words, with what it means for the job.
     pub(super) fn describe_cause(&self, cause: &Cause, spec: &RunSpec) -> String {
         let text = cause.describe(&|rival| self.may_see_rival(rival));
-        let gang_size = spec.gang.map(|it| it as usize);
         match *cause {
             // Clients recognize this prefix as an ordinary short wait.
             Cause::Room { .. } | Cause::Offered(_) => format!("waits for an offer; {text}"),
             Cause::Guarantees {
                 could_borrow: true, ..
             } => format!("{text}; with 'preemptible' it could borrow them"),
-            // The agents have too little room. `n_fitting` of the run's tasks would fit if they did not have to start
-            // together, and `n_fitting_after_jobs` would fit if all jobs ended. `nearest` describes what the most
-            // suitable agent lacks.
             Cause::Agents {
                 ref nearest,
                 n_fitting,
                 n_fitting_after_jobs,
-            } => match gang_size {
-                // Every task fits, so what is missing is the one thing that only a gang needs: a port on which one task
-                // listens for the others.
-                Some(size) if n_fitting == size => format!(
-                    "waits for a free port for its gang, on one of the agents with room for its {size} members"
-                ),
-                // The whole gang will fit once enough other jobs have ended.
-                Some(size) if n_fitting_after_jobs == size => {
-                    format!("waits for room for its gang of {size}; {n_fitting} would fit now")
-                }
-                // Even without other jobs, only a part of the gang would fit.
-                Some(size) if n_fitting_after_jobs > 0 => format!(
-                    "waits for room for its gang of {size}, each with {} cpus and {} mem; only {n_fitting_after_jobs} would fit if all jobs ended, so it needs more agents",
-                    spec.cpus, spec.mem
-                ),
-                // Whether or not the run is a gang, even one of its tasks is too large for the room that jobs could
-                // free, so waiting for them will not help.
-                _ if n_fitting_after_jobs == 0
-                    && self.has_pool_settings()
-                    && lacks_scalar_resource(nearest) =>
+            } => {
+                if let Some(gang_text) =
+                    describe_gang_shortage(spec, n_fitting, n_fitting_after_jobs)
                 {
+                    return gang_text;
+                }
+                let is_one_task_too_large =
+                    n_fitting_after_jobs == 0 && lacks_scalar_resource(nearest);
+                if is_one_task_too_large && self.has_pool_settings() {
                     format!(
                         "waits for resources: {text}; it would not fit if all jobs ended, so it needs a larger agent, or what services and frameworks use"
                     )
+                } else {
+                    format!("waits for resources: {text}")
                 }
-                _ => format!("waits for resources: {text}"),
-            },
+            }
             _ => text,
         }
     }
@@ -202,6 +187,33 @@ impl<'a> View<'a> {
         let rights = self.reader.rights;
         let is_visible = |key: RunKey| self.catalog.visible_job(&key.job, rights).is_ok();
         rights.may_view(None) || RunKey::from_owner(owner.as_str()).is_some_and(is_visible)
+    }
+}
+
+/// What a gang waits for, given how many of its tasks fit one by one: now, and if all jobs ended. `None` if the run is
+/// no gang, or the obstacle is that not even one task fits.
+fn describe_gang_shortage(
+    spec: &RunSpec,
+    n_fitting: usize,
+    n_fitting_after_jobs: usize,
+) -> Option<String> {
+    let size = spec.gang? as usize;
+    if n_fitting == size {
+        // Every task fits, so what is missing is the port on which one task listens for the others.
+        Some(format!(
+            "waits for a free port for its gang, on one of the agents with room for its {size} members"
+        ))
+    } else if n_fitting_after_jobs == size {
+        Some(format!(
+            "waits for room for its gang of {size}; {n_fitting} would fit now"
+        ))
+    } else if n_fitting_after_jobs > 0 {
+        Some(format!(
+            "waits for room for its gang of {size}, each with {} cpus and {} mem; only {n_fitting_after_jobs} would fit if all jobs ended, so it needs more agents",
+            spec.cpus, spec.mem
+        ))
+    } else {
+        None
     }
 }
 

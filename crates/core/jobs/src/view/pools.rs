@@ -8,6 +8,7 @@
 //! principal.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use regency_api::pools::{self as api, Amounts, BudgetList, Pool, PoolList, PoolPrice};
 use regency_planner::{Owner, PoolName, WaitingApp, pools_wanted_by_frameworks, reclaimable};
@@ -16,7 +17,7 @@ use regency_state::model::{Claim, Pricing, RoleConfig};
 use regency_state::{State, quota_amounts};
 
 use super::View;
-use super::pool_backlog::Backlog;
+use super::pool_backlog::{Backlog, Shortfall};
 use crate::market::{ANONYMOUS, Sale};
 use crate::{JobId, RunKey};
 
@@ -34,93 +35,115 @@ impl View<'_> {
             return PoolList::default();
         }
         let free = free_resources(state);
-        let mut unused_guarantees = Quantities::new();
-        for config in &configs {
-            unused_guarantees.add_all(&unused_guarantee_of(state, config));
-        }
-        // Only the sum of all loans is known. If 6 cpus are borrowed and two lending pools each leave 4 unused, the
-        // first is shown as lending 4 and the second 2.
-        let mut unattributed_loans = self.borrowed_resources(state, &unused_guarantees, &free);
+        let loans = self.loans_by_pool(state, &configs, &free);
         let backlogs = self.backlogs(state, apps);
         let wanted_by_frameworks = pools_wanted_by_frameworks(state);
         let empty_backlog = Backlog::default();
-        let pools = configs.into_iter().map(|config| {
-            let policy = config.pool.unwrap_or_default();
+        let pools = configs.into_iter().zip(loans).map(|(config, lent)| {
             let backlog = backlogs.get(&*config.role).unwrap_or(&empty_backlog);
-            let name = &config.role;
-            let unused_guarantee = unused_guarantee_of(state, config);
-            let used = state.consumed_quota(name).without_offers();
-
-            // `unattributed_loans` carries over from pool to pool. Each lending pool accounts for as much of it as it
-            // can, and leaves the rest to the next pools.
-            let lent = if policy.lend {
-                unused_guarantee.least(&unattributed_loans)
-            } else {
-                Quantities::new()
-            };
-            unattributed_loans = unattributed_loans.less(&lent);
-
-            // The shortfall sums the waiting apps and runs that find no room, although the guarantee would let each of
-            // them start. Together they may need more than is left of the guarantee, so `unmet` is capped at that.
-            let shortfall = self.shortfall(state, name, backlog);
-            let mut unmet = unused_guarantee.least(&shortfall.amounts);
-            if wanted_by_frameworks.contains(&**name) {
+            let mut unmet = self.unmet_for_backlog(state, config, backlog);
+            if wanted_by_frameworks.contains(config.role.as_str()) {
                 // A Mesos framework does not say how much it needs, so it is taken to want the whole guarantee.
-                let unavailable = unused_guarantee.less(&free);
-                raise_to_at_least(&mut unmet, &unavailable);
+                let unavailable = unused_guarantee_of(state, config).less(&free);
+                raise_to_at_least(&mut unmet.amounts, &unavailable);
             }
-
-            let sales = self.catalog.sales.get(name).map_or(&[][..], Vec::as_slice);
-            // The last sale sets the price only while runs are waiting. Otherwise the price returns to the pool's
-            // minimum, its floor.
-            let price_setting_sale = if backlog.n_runs > 0 {
-                sales.last()
-            } else {
-                None
-            };
-
-            Pool {
-                name: name.clone(),
-                guarantee: amounts(&config.quota.guarantees),
-                limit: limit_amounts(config),
-                weight: state.weight_of(name).to_f64(),
-                priority: policy.priority,
-                lend: policy.lend,
-                lend_after_seconds: policy.lend_after.to_std().as_secs_f64(),
-                min_run_time_seconds: policy.min_run_time.to_std().as_secs_f64(),
-                price: policy.pricing.map(|it| price(&it, price_setting_sale)),
-                overhang: amounts(&use_above_limits(config, &used)),
-                used: amounts(&used),
-                lent: amounts(&lent),
-                unmet: amounts(&unmet),
-                unmet_cause: shortfall.cause.filter(|_| !unmet.is_empty()),
-                waiting_apps: backlog
-                    .apps
-                    .iter()
-                    .map(|it| it.id.clone().unwrap_or_default())
-                    .collect(),
-                waiting_runs: backlog.n_runs,
-                waiting: amounts(&backlog.amounts),
-                claims: self.claims_in_pool(state, name),
-                sales: sales.iter().map(|it| self.sale(it)).collect(),
-            }
+            self.describe_pool(state, config, backlog, &lent, unmet)
         });
         PoolList {
             pools: pools.collect(),
         }
     }
 
-    /// The sum of all loans, which are not recorded. With unused guarantees of 10 cpus and only 4 free, 6 count as
-    /// borrowed, as far as preemption could recover them.
-    fn borrowed_resources(
+    fn describe_pool(
         &self,
         state: &State,
-        unused_guarantees: &Quantities,
+        config: &RoleConfig,
+        backlog: &Backlog<'_>,
+        lent: &Quantities,
+        unmet: Shortfall,
+    ) -> Pool {
+        let name = &config.role;
+        let policy = config.pool.unwrap_or_default();
+        let used = state.consumed_quota(name).without_offers();
+        let sales = self.catalog.sales.get(name).map_or(&[][..], Vec::as_slice);
+        // The last sale sets the price only while runs are waiting. Otherwise the price returns to the pool's
+        // minimum, its floor.
+        let price_setting_sale = if backlog.n_runs > 0 {
+            sales.last()
+        } else {
+            None
+        };
+
+        Pool {
+            name: name.clone(),
+            guarantee: amounts(&config.quota.guarantees),
+            limit: limit_amounts(config),
+            weight: state.weight_of(name).to_f64(),
+            priority: policy.priority,
+            lend: policy.lend,
+            lend_after_seconds: policy.lend_after.to_std().as_secs_f64(),
+            min_run_time_seconds: policy.min_run_time.to_std().as_secs_f64(),
+            price: policy.pricing.map(|it| price(&it, price_setting_sale)),
+            overhang: amounts(&use_above_limits(config, &used)),
+            used: amounts(&used),
+            lent: amounts(lent),
+            unmet: amounts(&unmet.amounts),
+            unmet_cause: unmet.cause.filter(|_| !unmet.amounts.is_empty()),
+            waiting_apps: backlog
+                .apps
+                .iter()
+                .map(|it| it.id.clone().unwrap_or_default())
+                .collect(),
+            waiting_runs: backlog.n_runs,
+            waiting: amounts(&backlog.amounts),
+            claims: self.claims_in_pool(state, name),
+            sales: sales.iter().map(|it| self.sale(it)).collect(),
+        }
+    }
+
+    /// What a pool's waiting apps and runs lack, although its guarantee would let each of them start. Together they may
+    /// need more than is left of the guarantee, so the amounts are capped at that.
+    fn unmet_for_backlog(
+        &self,
+        state: &State,
+        config: &RoleConfig,
+        backlog: &Backlog<'_>,
+    ) -> Shortfall {
+        let shortfall = self.shortfall(state, &config.role, backlog);
+        Shortfall {
+            amounts: unused_guarantee_of(state, config).least(&shortfall.amounts),
+            cause: shortfall.cause,
+        }
+    }
+
+    /// What each of `configs` lends, in the same order. Loans are not recorded, so they are derived from `free`.
+    ///
+    /// Say two lending pools each leave 4 cpus of their guarantees unused, and only 2 cpus are free. Then 6 count as
+    /// borrowed, provided that preemption could recover them. The first pool is reported to lend 4, and the second 2.
+    fn loans_by_pool(
+        &self,
+        state: &State,
+        configs: &[&Arc<RoleConfig>],
         free: &Quantities,
-    ) -> Quantities {
-        unused_guarantees
+    ) -> Vec<Quantities> {
+        let mut unused_guarantees = Quantities::new();
+        for config in configs {
+            unused_guarantees.add_all(&unused_guarantee_of(state, config));
+        }
+        let mut unattributed = unused_guarantees
             .less(free)
-            .least(&self.total_reclaimable(state))
+            .least(&self.total_reclaimable(state));
+        let mut loans = Vec::new();
+        for config in configs {
+            let lent = if config.pool.unwrap_or_default().lend {
+                unused_guarantee_of(state, config).least(&unattributed)
+            } else {
+                Quantities::new()
+            };
+            unattributed = unattributed.less(&lent);
+            loans.push(lent);
+        }
+        loans
     }
 
     /// The resources of preemptible attempts that are above the guarantees of their pools.

@@ -12,11 +12,6 @@ use crate::overlap::overlapping_orphan;
 use crate::precondition::{Blocker, blocker};
 use crate::run::Run;
 
-/// Whether a run may run in a peer, that is, in another cluster, and no cluster has started it yet.
-fn may_still_start_in_peer(run: &Run) -> bool {
-    run.peer_route.is_some() && run.started.is_none()
-}
-
 impl View<'_> {
     /// The reason why a run waits; `None` if it runs as many tasks as it may.
     pub(crate) fn waiting_reason(&self, run: &Run) -> Option<String> {
@@ -104,13 +99,16 @@ impl View<'_> {
     }
 
     /// The reason why a run cannot advance without an operator, if there is one.
-    ///
-    /// It first looks for trouble with what has already been placed or launched, and then for obstacles to further
-    /// launches. The first reason that applies is returned.
     pub(crate) fn blocked_reason(&self, run: &Run) -> Option<String> {
         if let Some(placement) = run.peer_placement() {
             return self.blocked_in_peer_reason(run, placement);
         }
+        self.lost_contact_reason(run)
+            .or_else(|| self.blocked_launch_reason(run))
+    }
+
+    /// The reason for a run that is out of contact with one of its tasks, or with the cluster that sent it.
+    fn lost_contact_reason(&self, run: &Run) -> Option<String> {
         let catalog = self.catalog;
         let key = &run.key;
         let mut tasks = run
@@ -133,8 +131,13 @@ impl View<'_> {
                 key.job, key.id
             ));
         }
+        None
+    }
 
-        // The remaining reasons only prevent launches, so they do not concern a run that has nothing to launch.
+    /// The reason why a run's remaining launches need an operator.
+    fn blocked_launch_reason(&self, run: &Run) -> Option<String> {
+        let catalog = self.catalog;
+        let key = &run.key;
         let is_done_launching = run.stop_request.is_some() || run.n_waiting() == 0;
         if is_done_launching {
             return None;
@@ -171,4 +174,9 @@ impl View<'_> {
             .map(|why| format!("it cannot be launched: {why}"))
             .or_else(|| self.payment_obstacle(run, &definition.job.run))
     }
+}
+
+/// Whether a run may run in a peer, that is, in another cluster, and no cluster has started it yet.
+fn may_still_start_in_peer(run: &Run) -> bool {
+    run.peer_route.is_some() && run.started.is_none()
 }
