@@ -19,7 +19,7 @@ use super::lane::LaneState;
 use super::launch::LaunchResult;
 use super::queue::LaneIndex;
 use super::{LAUNCHES_MAX, Pass, PoolProgress};
-use crate::cluster::{Horizon, PoolName};
+use crate::cluster::{Cluster, Horizon, PoolName};
 
 /// The work budget of one pass, in visits of an agent. The pools share it equally, so that a long
 /// queue starves no other pool.
@@ -37,7 +37,7 @@ pub(super) enum EndOfTurns {
 }
 
 /// The result of a search for a demand that cannot launch now.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum SearchOutcome {
     ClaimedFreeRoom,
     WaitsForOffers,
@@ -48,9 +48,7 @@ enum SearchOutcome {
 impl<'a> Pass<'_, 'a> {
     /// Gives turns until no lane is left, or the pass has launched as many tasks as it may.
     pub(super) fn take_turns(&mut self) -> EndOfTurns {
-        let n_pools = self.queue.pools_with_lanes().count().max(1);
-        let n_searches = VISITS_MAX / (SEARCH_VISITS + self.cluster.nodes.len());
-        self.failed_searches_max = SEARCHES_MIN.max(n_searches / n_pools);
+        self.failed_searches_max = self.failed_searches_per_pool();
         while self.queue.pools_with_lanes().next().is_some() {
             if self.decisions.n_launches >= LAUNCHES_MAX {
                 return EndOfTurns::LaunchLimitReached;
@@ -83,6 +81,13 @@ impl<'a> Pass<'_, 'a> {
         EndOfTurns::AllServed
     }
 
+    /// With 750 agents, for example, the budget covers 100 searches, so each of 4 pools gets 25.
+    fn failed_searches_per_pool(&self) -> usize {
+        let n_pools = self.queue.pools_with_lanes().count().max(1);
+        let n_searches = VISITS_MAX / (SEARCH_VISITS + self.cluster.nodes.len());
+        SEARCHES_MIN.max(n_searches / n_pools)
+    }
+
     fn take_turn(&mut self, turn_role: &str) {
         let Some((lane_index, role)) = self.select_lane(turn_role) else {
             return;
@@ -113,17 +118,12 @@ impl<'a> Pass<'_, 'a> {
             if fits_not_even_after_jobs || !self.may_claim {
                 return true;
             }
-            // The lane may fit once jobs have ended, so the answer depends on what its pool has done in this pass.
-            let Some(progress) = self.pools.get(&pool) else {
-                // No lane of this pool has searched yet.
-                return false;
-            };
-            if progress.is_skipping_searches(self.failed_searches_max) {
-                return true;
-            }
-            let may_raise_price = || self.cluster.account(pool).policy.pricing.is_some();
-            let may_preempt = || self.cluster.has_victims_for(pool, lane.run_priority);
-            progress.is_waiting_settled() && !may_raise_price() && !may_preempt()
+            // A pool has no entry until one of its lanes has searched.
+            self.pools.get(&pool).is_some_and(|progress| {
+                progress.is_skipping_searches(self.failed_searches_max)
+                    || (progress.is_waiting_settled()
+                        && !may_raise_price_or_preempt(&self.cluster, pool, lane))
+            })
         };
         self.queue.first_in_pool(role, &is_hopeless)
     }
@@ -159,28 +159,22 @@ impl<'a> Pass<'_, 'a> {
         }
         // The search needs the lane's shapes, which describe what its next task requires in each open role.
         lane.build_shapes(&self.cluster);
-
-        // During the search, the room of the instance that the demand replaces counts as free.
-        let predecessor = lane.predecessor();
-        if let Some(task) = predecessor {
-            self.cluster.count_as_ending(task);
-        }
-        let outcome = self.search_later_room(lane_index, &roles);
-        if let Some(task) = predecessor {
-            self.cluster.count_as_running(task);
-        }
-
-        // A search counts as failed unless it has claimed free room. All claims of a pass are stored in one log entry.
-        // Once that entry is full, further claims must wait for the next pass, so every search counts as failed.
-        let has_succeeded =
-            outcome == SearchOutcome::ClaimedFreeRoom && !self.decisions.is_log_entry_full();
-        if !has_succeeded {
-            self.pools.entry(pool).or_default().n_failed_searches += 1;
-        }
+        let outcome = self.search_without_predecessor(lane_index, &roles);
+        self.count_search_if_failed(pool, outcome);
         if outcome == SearchOutcome::NoRoom {
             self.queue.lanes[lane_index].close_roles(&roles);
         } else {
             self.queue.advance_to_next_demand(lane_index);
+        }
+    }
+
+    /// A search counts as failed unless it has claimed free room. All claims of a pass are stored in one log entry.
+    /// Once that entry is full, further claims must wait for the next pass, so every search counts as failed.
+    fn count_search_if_failed(&mut self, pool: PoolName<'a>, outcome: SearchOutcome) {
+        let has_succeeded =
+            outcome == SearchOutcome::ClaimedFreeRoom && !self.decisions.is_log_entry_full();
+        if !has_succeeded {
+            self.pools.entry(pool).or_default().n_failed_searches += 1;
         }
     }
 
@@ -191,6 +185,21 @@ impl<'a> Pass<'_, 'a> {
         roles
             .retain(|other| *other == role || self.select_lane(other) == Some((lane_index, other)));
         roles
+    }
+
+    /// Searches while the room of the instance that the demand replaces counts as free.
+    fn search_without_predecessor(
+        &mut self,
+        lane_index: LaneIndex,
+        roles: &[&'a str],
+    ) -> SearchOutcome {
+        let Some(predecessor) = self.queue.lanes[lane_index].predecessor() else {
+            return self.search_later_room(lane_index, roles);
+        };
+        self.cluster.count_as_ending(predecessor);
+        let outcome = self.search_later_room(lane_index, roles);
+        self.cluster.count_as_running(predecessor);
+        outcome
     }
 
     /// Takes the first step that is possible: claim, wait for offers, preempt, or wait for jobs to end.
@@ -224,6 +233,15 @@ impl<'a> Pass<'_, 'a> {
             cache.insert_if_fits_nowhere(lane, role, &self.cluster, Horizon::Soon);
         }
     }
+}
+
+fn may_raise_price_or_preempt(
+    cluster: &Cluster<'_>,
+    pool: PoolName<'_>,
+    lane: &LaneState<'_>,
+) -> bool {
+    cluster.account(pool).policy.pricing.is_some()
+        || cluster.has_victims_for(pool, lane.run_priority)
 }
 
 impl PoolProgress<'_> {

@@ -76,42 +76,7 @@ impl<'a> Cluster<'a> {
         if !self.has_victims_for(pool, run_priority) {
             return None;
         }
-        let scarce = self.scarce_resources(request, rules);
-        let has_guarantee = !self.account(pool).quota.guarantees.is_empty();
-        let by_guarantee = if has_guarantee {
-            self.find_victim_set(
-                request,
-                run_priority,
-                rules,
-                &scarce,
-                Justification::Guarantee,
-            )
-        } else {
-            None
-        };
-        // Preemption by priority is tried if the guarantee yields no set of victims, or a set with victims in the
-        // request's own pool. Those may have been chosen only to bring that pool back within its guarantee. Preemption
-        // by priority does not require that, so it may need fewer victims.
-        let tries_priority = by_guarantee.as_ref().is_none_or(|set| {
-            let mut victims = set.victims.iter();
-            victims.any(|victim| self.attempts.victims[*victim].pool == pool)
-        });
-        let by_priority = if tries_priority {
-            self.find_victim_set(
-                request,
-                run_priority,
-                rules,
-                &scarce,
-                Justification::Priority,
-            )
-        } else {
-            None
-        };
-        // The set that places the most tasks wins, and then the one with the fewest victims.
-        let best = by_guarantee
-            .into_iter()
-            .chain(by_priority)
-            .min_by_key(|set| (Reverse(set.placement.len()), set.victims.len()))?;
+        let best = self.best_victim_set(request, run_priority, rules)?;
         self.count_as_killed(&best.victims);
         let mut kills = Kills::with_capacity(best.victims.len());
         for victim in best.victims {
@@ -119,6 +84,36 @@ impl<'a> Cluster<'a> {
             kills.push((victim, rule));
         }
         Some((kills, best.placement))
+    }
+
+    /// The set that places the most tasks, and then has the fewest victims. The model is the same afterwards.
+    fn best_victim_set(
+        &mut self,
+        request: PlacementRequest<'_, 'a>,
+        run_priority: Option<u8>,
+        rules: RoomRules<'_>,
+    ) -> Option<VictimSet> {
+        let pool = request.pool();
+        let scarce = self.scarce_resources(request, rules);
+        let find = |cluster: &mut Self, justification| {
+            cluster.find_victim_set(request, run_priority, rules, &scarce, justification)
+        };
+        if self.account(pool).quota.guarantees.is_empty() {
+            return find(self, Justification::Priority);
+        }
+        let Some(by_guarantee) = find(self, Justification::Guarantee) else {
+            return find(self, Justification::Priority);
+        };
+        let is_own = |victim: &VictimIndex| self.attempts.victims[*victim].pool == pool;
+        if !by_guarantee.victims.iter().any(is_own) {
+            return Some(by_guarantee);
+        }
+        // Victims in the request's own pool may have been chosen only to bring that pool back within its guarantee.
+        // Preemption by priority does not require that, so it may need fewer victims.
+        let by_priority = find(self, Justification::Priority);
+        std::iter::once(by_guarantee)
+            .chain(by_priority)
+            .min_by_key(|set| (Reverse(set.placement.len()), set.victims.len()))
     }
 
     /// The victims that make room under one justification. The model is the same afterwards.

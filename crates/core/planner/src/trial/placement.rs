@@ -32,6 +32,14 @@ struct TrialRank {
     usual_rank: NodeRank,
 }
 
+/// The nodes that the tasks of one shape may use.
+struct CandidateNodes {
+    /// Those that may have room for a task, the best first.
+    queue: NodeQueue<TrialRank>,
+    /// Also those that are too small. Taking them into use can still cover the guarantees of other pools.
+    all: Vec<NodeIndex>,
+}
+
 /// How far the placement of pending tasks has got.
 pub(super) struct PlacementOutcome {
     pub(super) n_placed: usize,
@@ -89,39 +97,18 @@ impl<'a> Trial<'a> {
         // the result is `PoolLimit` only if every role is at its limit, and `Budget` if any search was cut short.
         let mut greatest_obstacle = Obstacle::PoolLimit;
         for shape in shapes {
-            // Building the queue below looks at every node, which costs one visit each.
-            let nodes = &self.cluster.nodes;
-            let Some(visits_left) = self.visits_left.checked_sub(nodes.len()) else {
+            // Building the queue of a role looks at every node, which costs one visit each.
+            let Some(visits_left) = self.visits_left.checked_sub(self.cluster.nodes.len()) else {
                 return PlacementOutcome {
                     n_placed,
                     result: Err(Obstacle::Budget),
                 };
             };
             self.visits_left = visits_left;
-
-            // Only nodes that may have room for a task are queued. The other usable nodes still matter, because taking
-            // them into use can cover the guarantees of other pools.
-            let usable_nodes: Vec<NodeIndex> = (0..nodes.len())
-                .filter(|node_index| is_usable(&nodes[*node_index]))
-                .collect();
-            let amounts = shape.needs.amounts();
-            let may_have_room = |node_index: &NodeIndex| {
-                nodes[*node_index].may_have_room(&amounts, room_rules(tasks).horizon)
-            };
-            let large_enough = usable_nodes.iter().copied().filter(may_have_room);
-            let mut queue = NodeQueue::new(large_enough, |node_index| {
-                trial_rank(&nodes[node_index], shape)
-            });
-
-            // Place one gang after another until one does not fit. An independent task is a gang of one.
+            let mut candidates = self.find_candidates(tasks, shape, is_usable);
             while n_placed + tasks.gang_size <= tasks.count {
-                let gang = self.all_or_none(|trial| {
-                    let mut members = 0..tasks.gang_size;
-                    members
-                        .try_for_each(|_| trial.place_one(tasks, shape, &mut queue, &usable_nodes))
-                });
-                if let Err(reason) = gang {
-                    greatest_obstacle = greatest_obstacle.max(reason);
+                if let Err(obstacle) = self.place_gang(tasks, shape, &mut candidates) {
+                    greatest_obstacle = greatest_obstacle.max(obstacle);
                     break;
                 }
                 n_placed += tasks.gang_size;
@@ -135,22 +122,57 @@ impl<'a> Trial<'a> {
         PlacementOutcome { n_placed, result }
     }
 
-    /// Places one task on the best node of `queue`, and takes that node into use if necessary.
-    /// `usable_nodes` includes the nodes that are too small for the task.
+    fn find_candidates(
+        &self,
+        tasks: &PendingTasks<'a>,
+        shape: &Shape<'a>,
+        is_usable: &dyn Fn(&Node<'_>) -> bool,
+    ) -> CandidateNodes {
+        let nodes = &self.cluster.nodes;
+        let all: Vec<NodeIndex> = (0..nodes.len())
+            .filter(|node_index| is_usable(&nodes[*node_index]))
+            .collect();
+        let amounts = shape.needs.amounts();
+        let horizon = room_rules(tasks).horizon;
+        let large_enough = all
+            .iter()
+            .copied()
+            .filter(|node_index| nodes[*node_index].may_have_room(&amounts, horizon));
+        let queue = NodeQueue::new(large_enough, |node_index| {
+            trial_rank(&nodes[node_index], shape)
+        });
+        CandidateNodes { queue, all }
+    }
+
+    /// Places all members of one gang, or none. An independent task is a gang of one.
+    fn place_gang(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        shape: &mut Shape<'a>,
+        candidates: &mut CandidateNodes,
+    ) -> Result<(), Obstacle> {
+        self.all_or_none(|trial| {
+            for _ in 0..tasks.gang_size {
+                trial.place_one(tasks, shape, candidates)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Places one task on the best candidate, and takes that node into use if necessary.
     fn place_one(
         &mut self,
         tasks: &PendingTasks<'a>,
         shape: &mut Shape<'a>,
-        queue: &mut NodeQueue<TrialRank>,
-        usable_nodes: &[NodeIndex],
+        candidates: &mut CandidateNodes,
     ) -> Result<(), Obstacle> {
         let rules = room_rules(tasks);
         // No task that a trial places is expected to end, so even that of a job is booked like an instance of an app.
         let consumer = QuotaConsumer::app(shape.role());
         self.cluster.load_account(consumer.pool);
-        let (node_index, resources) = self.search_node(shape, queue, rules)?;
+        let (node_index, resources) = self.search_node(shape, &mut candidates.queue, rules)?;
         self.set_in_use(node_index, true);
-        self.add_machines_for_guarantees(consumer.pool, rules, &resources, usable_nodes)?;
+        self.add_machines_for_guarantees(consumer.pool, rules, &resources, &candidates.all)?;
         let node = &mut self.cluster.nodes[node_index];
         node.n_placed += 1;
         shape.record_placed_task(node.agent, node.host, &resources);
@@ -176,8 +198,7 @@ impl<'a> Trial<'a> {
             ..rules
         };
         let limits = RemainingQuota::new(cluster, pool, within_limits);
-        // The limits are checked twice. This first check assumes that the whole task counts against them. It cheaply
-        // excludes nodes, and determines the obstacle to report.
+        // This estimate counts the whole task against the limits, and so excludes nodes cheaply.
         let is_at_limit = limits
             .check(&quantities(shape.amounts_with_new_volumes()))
             .is_err();
@@ -185,8 +206,6 @@ impl<'a> Trial<'a> {
         // Try the nodes, best first, while the budget lasts.
         let mut n_nodes_tried = 0;
         let visits_per_node = fit_visits(shape);
-        // The seed only chooses among the free ports. A trial launches nothing, so any choice will do.
-        let port_seed = 0;
         let try_node = |node_index: NodeIndex| {
             // A pool at its limit can still use reserved resources.
             if is_at_limit && !cluster.nodes[node_index].has_reservations() {
@@ -196,17 +215,7 @@ impl<'a> Trial<'a> {
                 return Err(NodeRejection::WorkBudgetSpent);
             }
             n_nodes_tried += 1;
-            let resources = cluster.fit(
-                node_index,
-                shape,
-                &cluster.usable_room(node_index, pool, rules),
-                port_seed,
-            )?;
-            // The second check is exact, since it is now known which resources the task would get.
-            limits
-                .check(&quota_amounts(&resources))
-                .map_err(|_| NodeRejection::Quota)?;
-            Ok(resources)
+            self.fit_within_limits(node_index, shape, rules, &limits)
         };
         let best = queue.find_best(
             shape,
@@ -224,6 +233,25 @@ impl<'a> Trial<'a> {
             Obstacle::NoRoom
         };
         best.ok_or(obstacle)
+    }
+
+    /// The resources that one task would get on a node, if its pool may take exactly those.
+    fn fit_within_limits(
+        &self,
+        node_index: NodeIndex,
+        shape: &Shape<'a>,
+        rules: RoomRules<'_>,
+        limits: &RemainingQuota,
+    ) -> Result<Resources, NodeRejection> {
+        let pool = PoolName::from_role(shape.role());
+        let room = self.cluster.usable_room(node_index, pool, rules);
+        // The seed only chooses among the free ports. A trial launches nothing, so any choice will do.
+        let port_seed = 0;
+        let resources = self.cluster.fit(node_index, shape, &room, port_seed)?;
+        limits
+            .check(&quota_amounts(&resources))
+            .map_err(|_| NodeRejection::Quota)?;
+        Ok(resources)
     }
 
     /// Takes `usable_nodes` into use until a task with these resources no longer cuts into the

@@ -33,15 +33,9 @@ impl Entitlement {
         self.previous_amounts.add_all(&quota_amounts(resources));
     }
 
-    pub(super) fn add_claimed_room(&mut self, room: &RoomByNode) {
-        for (node_index, resources) in room {
-            self.add_room(*node_index, resources);
-        }
-    }
-
     /// Adds the room of a replaced task. If the app has moved to `pool` from another pool, only the task's node counts.
     /// Otherwise the app could take resources that are guaranteed to its old pool along into the new one.
-    pub(super) fn add_task(&mut self, node_index: NodeIndex, task: &Task, pool: PoolName<'_>) {
+    fn add_task(&mut self, node_index: NodeIndex, task: &Task, pool: PoolName<'_>) {
         self.nodes.insert(node_index);
         if PoolName::from_role(&task.role) == pool {
             self.previous_amounts
@@ -51,6 +45,25 @@ impl Entitlement {
 }
 
 impl<'a> Pass<'_, 'a> {
+    /// The nodes and the quota that an app had in its stored claim and in `replaced_tasks`, and may take again.
+    pub(super) fn entitlement_from(
+        &self,
+        stored_room: &RoomByNode,
+        replaced_tasks: &[&Task],
+        pool: PoolName<'_>,
+    ) -> Entitlement {
+        let mut entitlement = Entitlement::default();
+        for (node_index, resources) in stored_room {
+            entitlement.add_room(*node_index, resources);
+        }
+        for task in replaced_tasks {
+            if let Some(node_index) = self.cluster.usable_node_index_of(&task.agent) {
+                entitlement.add_task(node_index, task, pool);
+            }
+        }
+        entitlement
+    }
+
     /// Places up to `wanted` tasks on the nodes of an entitlement. They go before the waiting claims of other apps and
     /// runs, but leave the room of assured claims alone.
     pub(super) fn place_entitled(

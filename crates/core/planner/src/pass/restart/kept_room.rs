@@ -13,9 +13,10 @@
 //! app's *lane*, which is its entry in the queue of the pass.
 
 use regency_state::bounds;
+use regency_state::model::Task;
 use regency_types::DurationMs;
 
-use super::entitlement::{Entitlement, charged_sum};
+use super::entitlement::charged_sum;
 use crate::cluster::{RoomByNode, sum_by_node};
 use crate::pass::Pass;
 use crate::pass::queue::LaneIndex;
@@ -52,32 +53,16 @@ impl<'a> Pass<'_, 'a> {
         let n_max = restart.n_lacking.min(bounds::CLAIM_AGENTS_MAX);
         let claimed_tasks = self.split_into_tasks(stored_room, request, n_max);
 
-        // `counts` decides for how many instances room is kept. `entitlement` collects the nodes and the amount of
-        // quota that the app had, and may therefore take again. Both start from the stored claim, and the loop below
-        // adds the vacated tasks to them.
-        let mut counts = RestartCounts {
+        let counts = RestartCounts {
             claimed: claimed_tasks.len(),
-            vacated: 0,
-            newly_vacated: 0,
+            vacated: self.n_on_usable_nodes(&restart.vacated),
+            newly_vacated: self.n_newly_vacated(&restart.vacated),
             offered: lane.promised.offered.len(),
         };
-        let mut entitlement = Entitlement::default();
-        entitlement.add_claimed_room(stored_room);
-        // A task is newly vacated if the previous pass did not count it. The set of counted tasks is stored with the
-        // timers because it has the same lifetime: each pass fills a new set, which only the next pass reads.
-        let counted_before = &self.previous_timers.counted_vacated_tasks;
-        let counted_now = &mut self.memory.timers.counted_vacated_tasks;
-        for task in &restart.vacated {
-            counted_now.insert(task.key.clone());
-            if !counted_before.contains(&task.key) {
-                counts.newly_vacated += 1;
-            }
-            if let Some(node_index) = self.cluster.usable_node_index_of(&task.agent) {
-                counts.vacated += 1;
-                entitlement.add_task(node_index, task, request.pool());
-            }
-        }
         let n_kept = counts.n_entitled().min(n_max);
+        // To the next pass, these tasks are no longer newly vacated.
+        let counted_tasks = &mut self.memory.timers.counted_vacated_tasks;
+        counted_tasks.extend(restart.vacated.iter().map(|task| task.key.clone()));
 
         // The claim is reused if it has the right size and still fits the quota limits of the app's pool (its top-level
         // role). The pool's account, which has those limits, is read from the state on demand.
@@ -89,6 +74,7 @@ impl<'a> Pass<'_, 'a> {
         let placement = if can_reuse_claim {
             Some(claimed_tasks)
         } else {
+            let entitlement = self.entitlement_from(stored_room, &restart.vacated, request.pool());
             // Nothing is launched here, so the placement may also use room that cannot be offered until a later pass:
             // room on agents that have not yet connected to a new leader, and room that other pools have just released.
             let rules = RoomRules::default().for_waiting();
@@ -100,6 +86,22 @@ impl<'a> Pass<'_, 'a> {
                 .set_aside_all(consumer, &sum_by_node(&kept_room));
             self.queue.lanes[lane_index].kept_room = kept_room;
         }
+    }
+
+    fn n_on_usable_nodes(&self, tasks: &[&Task]) -> usize {
+        tasks
+            .iter()
+            .filter_map(|task| self.cluster.usable_node_index_of(&task.agent))
+            .count()
+    }
+
+    /// The number of `vacated` tasks that the previous pass did not count.
+    fn n_newly_vacated(&self, vacated: &[&Task]) -> usize {
+        let counted = &self.previous_timers.counted_vacated_tasks;
+        vacated
+            .iter()
+            .filter(|task| !counted.contains(&task.key))
+            .count()
     }
 
     /// Divides the room of a claim into the room of at most `n_max` single tasks. This is needed because a claim stores

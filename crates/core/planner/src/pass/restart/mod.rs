@@ -22,17 +22,14 @@ mod ending_instances;
 mod entitlement;
 mod kept_room;
 mod predecessor;
+mod stored_claims;
 mod successors;
 
-use std::collections::BTreeSet;
-
-use regency_state::model::Claim;
 use regency_types::DurationMs;
-use regency_workload::framework::SERVICES;
 
 use super::Pass;
 use super::queue::LaneIndex;
-use crate::cluster::{PoolName, RoomByNode};
+use crate::cluster::RoomByNode;
 use crate::demand::AppDemands;
 
 /// The longest time for which room is withheld before the service engine has seen the end of its instance.
@@ -55,11 +52,9 @@ impl<'a> Pass<'_, 'a> {
     pub(super) fn serve_apps_before_turns(&mut self, apps: Option<&AppDemands<'a>>) {
         // Step 1: account for what earlier passes have left. This is needed even while the demands are unknown, since
         // the apps would otherwise lose their stored claims.
-        let mut lanes = self.book_claims_and_find_restarting_lanes(apps.is_some());
+        self.review_stored_app_claims(apps.is_some());
         self.refresh_waiting_preemptors();
-        // Order the lanes for step 2. Apps with a newly vacated task go first. Otherwise an app whose older room is
-        // gone could take what another app has just vacated.
-        lanes.sort_by_cached_key(|lane_index| !self.has_newly_vacated_task(*lane_index));
+        let lanes = self.restarting_lanes();
         let Some(apps) = apps else { return };
 
         // Step 2: keep resources from all other work: those of unseen ends, the volumes to destroy, and the room of
@@ -113,76 +108,28 @@ impl<'a> Pass<'_, 'a> {
             .retain(|_, time| now.since(*time) < PREEMPTOR_MEMORY);
     }
 
-    /// Books the stored claims of apps in `self.cluster`. Returns the lanes of the apps that may keep room: those
-    /// that have a claim, are about to replace a running instance, or have vacated tasks.
-    fn book_claims_and_find_restarting_lanes(&mut self, are_apps_known: bool) -> Vec<LaneIndex> {
-        let state = self.cluster.state;
-        let claims = state.claims().map(AsRef::as_ref);
-        let claims: Vec<&Claim> = claims
-            .filter(|it| SERVICES.has_id(it.framework.as_str()))
+    /// The lanes of the apps that may keep room. Apps with a newly vacated task go first. Otherwise an app whose older
+    /// room is gone could take what another app has just vacated.
+    fn restarting_lanes(&self) -> Vec<LaneIndex> {
+        let mut lanes: Vec<LaneIndex> = (0..self.queue.lanes.len())
+            .filter(|lane_index| self.is_restarting(*lane_index))
             .collect();
-
-        // Compare each waiting app with its stored claim. This shows both whether the app may keep room, and whether
-        // the claim is still needed.
-        let mut lanes = Vec::new();
-        // The owners of the claims that are still needed, because the app still waits in the pool of its claim.
-        let mut wanted_claims = BTreeSet::new();
-        for (lane_index, lane) in self.queue.lanes.iter().enumerate() {
-            let (Some(demand), Some(open_role)) = (&lane.current_demand, lane.open_roles.first())
-            else {
-                continue;
-            };
-            let claim = state.claim(demand.owner.as_str());
-            // If the app has moved to another pool, its claim in the old pool is released.
-            if let Some(claim) = claim
-                && PoolName::from_role(&claim.role) == PoolName::from_role(open_role.role)
-            {
-                wanted_claims.insert(claim.owner.as_str());
-            }
-            let replaces_running_instance = demand.restart.predecessor.is_some();
-            let has_vacated_tasks = !demand.restart.vacated.is_empty();
-            if claim.is_some() || replaces_running_instance || has_vacated_tasks {
-                lanes.push(lane_index);
-            }
-        }
-
-        // All claims of apps are visited, including those whose app no longer waits.
-        for claim in claims {
-            let is_wanted = wanted_claims.contains(claim.owner.as_str());
-            self.review_stored_app_claim(claim, are_apps_known, is_wanted);
-        }
+        lanes.sort_by_cached_key(|lane_index| !self.has_newly_vacated_task(*lane_index));
         lanes
     }
 
-    /// Decides what becomes of one stored claim of an app. To *book* it is to mark its room as taken in `self.cluster`.
-    ///
-    /// | situation | booked | outcome |
-    /// |---|---|---|
-    /// | offered, and all of it is in outstanding offers | no | stays until the offers are answered |
-    /// | offered, but a part has no outstanding offer | no | lapses |
-    /// | the demands of apps are unknown | yes | stays as it is |
-    /// | the app still waits in the claim's pool (`is_wanted`) | yes | is decided by later steps |
-    /// | otherwise | no | lapses |
-    ///
-    /// Letting a claim lapse takes no action here. At its end, the pass releases every stored claim for which no step
-    /// has recorded anything in `self.decisions`.
-    fn review_stored_app_claim(&mut self, claim: &'a Claim, are_apps_known: bool, is_wanted: bool) {
-        let was_offered = claim.offers().next().is_some();
-        if was_offered {
-            // The room went into offers to the service engine, so it is not booked a second time.
-            let are_all_offers_outstanding =
-                self.cluster.state.unoffered_parts(claim).next().is_none();
-            if are_all_offers_outstanding {
-                self.decisions.leave_until_offers_answered(claim);
-            }
-        } else if !are_apps_known {
-            // The app may still need the room, so the claim stays until the engine reports its demands.
-            self.cluster.add_claim(claim);
-            self.decisions.leave_untouched(claim);
-        } else if is_wanted {
-            // Later steps of this pass decide how much of the room the app keeps.
-            self.cluster.add_claim(claim);
+    fn is_restarting(&self, lane_index: LaneIndex) -> bool {
+        let lane = &self.queue.lanes[lane_index];
+        let Some(demand) = &lane.current_demand else {
+            return false;
+        };
+        if lane.open_roles.is_empty() {
+            return false;
         }
+        let has_claim = self.cluster.state.claim(demand.owner.as_str()).is_some();
+        let replaces_running_instance = demand.restart.predecessor.is_some();
+        let has_vacated_tasks = !demand.restart.vacated.is_empty();
+        has_claim || replaces_running_instance || has_vacated_tasks
     }
 
     /// Whether the app of a lane has a vacated task that the last pass did not count.

@@ -4,17 +4,16 @@
 //!
 //! The planner works in *passes* over a queue of waiting work. An app's entry in that queue is its *lane*, and the
 //! lane's *demand* describes the instances that the app wants to launch. A *claim* is a record in the replicated
-//! state that keeps room for the app from one pass to the next. `supports_claims` is false while the cluster's feature
-//! level is too low to store claims.
+//! state that keeps room for the app from one pass to the next.
 
 use regency_state::model::Task;
 
-use super::entitlement::Entitlement;
 use crate::assignments::StopPermission;
 use crate::cluster::{RoomByNode, sum_by_node};
 use crate::pass::Pass;
 use crate::pass::decisions::OwnedRoom;
 use crate::pass::queue::LaneIndex;
+use crate::placement::Placement;
 use crate::room_rules::RoomRules;
 
 #[derive(PartialEq, Eq)]
@@ -73,37 +72,52 @@ impl<'a> Pass<'_, 'a> {
         if has_restarting_instance || has_outstanding_offer {
             return StopDecision::Deferred;
         }
-        // There is no request if the app cannot use this role now, and then the successor cannot be placed either.
-        let (Some(request), Some(demand)) = (lane.placement_request(role), &lane.current_demand)
-        else {
+        let Some(placement) = self.place_successor(lane_index, role, task, stored_room) else {
             return StopDecision::SuccessorLacksRoom;
         };
-        let owner = &demand.owner;
-        // The entitlement is the nodes and the quota that the successor may use without waiting for its turn in the
-        // queue: those of the predecessor, and those of the app's stored claim.
-        let mut entitlement = Entitlement::default();
-        if let Some(node_index) = self.cluster.usable_node_index_of(&task.agent) {
-            entitlement.add_task(node_index, task, request.pool());
-        }
-        entitlement.add_claimed_room(stored_room);
+        self.allow_stop(lane_index, role, task, &placement, stored_room);
+        StopDecision::Allowed
+    }
+
+    /// Places one successor as if `predecessor` were gone, on its node or on those of the app's stored claim.
+    fn place_successor(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        predecessor: &'a Task,
+        stored_room: &RoomByNode,
+    ) -> Option<Placement> {
+        let request = self.queue.lanes[lane_index].placement_request(role)?;
+        let mut entitlement = self.entitlement_from(stored_room, &[predecessor], request.pool());
         if !self.supports_claims {
             // The cluster's feature level is too low to claim room beforehand, so room on any node allows the stop.
             entitlement.nodes.extend(0..self.cluster.nodes.len());
         }
-        // Tries one successor as if the predecessor were gone.
-        self.cluster.count_as_ending(task);
+        self.cluster.count_as_ending(predecessor);
         let placement = self.place_entitled(&entitlement, request, 1, RoomRules::default());
-        self.cluster.count_as_running(task);
-        let Some(placement) = placement else {
-            return StopDecision::SuccessorLacksRoom;
-        };
+        self.cluster.count_as_running(predecessor);
+        placement
+    }
 
-        // The successor fits. The permission to stop carries a claim on its room, which is committed together with the
-        // kill. The claim is "assured", meaning that the room is free or will be freed by a kill.
+    /// Records the permission to stop `predecessor`, and keeps the `placement` of its successor from other work.
+    fn allow_stop(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        predecessor: &Task,
+        placement: &Placement,
+        stored_room: &RoomByNode,
+    ) {
+        let lane = &self.queue.lanes[lane_index];
+        let Some(demand) = &lane.current_demand else {
+            return;
+        };
+        let owner = &demand.owner;
+        // The claim is committed together with the kill. It is "assured": its room is free, or freed by that kill.
         let claim =
-            OwnedRoom::new(role, sum_by_node(&placement)).assured_claim(&self.cluster, owner);
+            OwnedRoom::new(role, sum_by_node(placement)).assured_claim(&self.cluster, owner);
         let stop = StopPermission {
-            task: task.key.task.clone(),
+            task: predecessor.key.task.clone(),
             shape_digest: lane.shape_digest,
             claim: self.supports_claims.then_some(claim),
         };
@@ -115,11 +129,10 @@ impl<'a> Pass<'_, 'a> {
 
         // The successor may need more than its predecessor frees. Prevent other apps and jobs from taking that extra
         // room in this pass.
-        let extra_room = self.room_needed_beyond_predecessor(lane_index, &placement);
+        let extra_room = self.room_needed_beyond_predecessor(lane_index, placement);
         self.cluster.set_aside_all(lane.consumer(role), &extra_room);
         // Also prevent the allocator from offering it to frameworks. The allocator already respects the stored claim,
         // so only the part beyond `stored_room` is reported to it.
         self.withhold_unstored_room(role, &extra_room, stored_room);
-        StopDecision::Allowed
     }
 }

@@ -37,22 +37,46 @@ enum ClaimOutcome {
     NoClaim,
 }
 
+struct WaitingNeeds {
+    /// The sum of the fewest tasks with which the demand can start. A waiting claim covers only these.
+    required_amounts: Quantities,
+    /// Whether the lane has further tasks or demands.
+    wants_more: bool,
+}
+
 impl<'a> Pass<'_, 'a> {
     /// Records that a lane's current demand waits in a role, if possible with the pool's waiting claim.
     pub(super) fn wait_for_jobs_to_end(&mut self, lane_index: LaneIndex, role: &'a str) {
         let pool = PoolName::from_role(role);
         let rules = self.room_rules(lane_index);
-        let lane = &mut self.queue.lanes[lane_index];
-        let Some(request) = lane.placement_request(role) else {
+        let Some(needs) = self.needs_after_jobs(lane_index, role, rules) else {
             return;
         };
+        self.record_bid_as_lost(lane_index, role);
+        let is_within_limit = !self.would_exceed_pool_limit(pool, rules, &needs.required_amounts);
+        let outcome = self.take_waiting_claim(lane_index, role, &needs.required_amounts);
+
+        // Work that would exceed its pool's limit could not start even on a free agent, so other pools need not leave
+        // agents to it.
+        let has_unclaimed_work = needs.wants_more || outcome == ClaimOutcome::NoClaim;
+        if has_unclaimed_work && is_within_limit {
+            self.record_unserved(lane_index, role, needs.required_amounts);
+        }
+    }
+
+    /// What a lane's current demand waits for. `None` if it may claim nothing, or would not fit even if all jobs ended.
+    fn needs_after_jobs(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &'a str,
+        rules: RoomRules<'_>,
+    ) -> Option<WaitingNeeds> {
+        let lane = &mut self.queue.lanes[lane_index];
+        let request = lane.placement_request(role)?;
         // Nothing is claimed in a cluster without pools, or before all waiting runs are known.
         if !self.may_claim {
-            return;
+            return None;
         }
-
-        // Step 1: check that waiting can help. A demand that would not fit even if all jobs ended has nothing to wait
-        // for.
         let Ok(required_tasks) = self
             .cluster
             .place(request.only_required(), rules.after_jobs())
@@ -60,31 +84,26 @@ impl<'a> Pass<'_, 'a> {
             // Remember the failure, so that the search need not be repeated.
             let cache = &mut self.memory.no_fit_cache;
             cache.insert_if_fits_nowhere(lane, role, &self.cluster, Horizon::AfterJobs);
-            return;
+            return None;
         };
-        // A waiting claim covers only the fewest tasks with which the demand can start, but the lane may want more.
-        let wants_more = request.wanted > request.required || lane.has_further_demands();
-
-        // Step 2: in a pool where runs bid for room, record that this bid has lost. It can raise the pool's price.
-        if let BidStatus::Priced(bid) = lane.bid_in(role)
-            && let Some(demand) = &lane.current_demand
-        {
-            self.decisions.record_losing_bid(pool, &demand.owner, bid);
-        }
-
-        // Step 3: add up the resources that the demand needs to start, and try to claim them.
         let mut required_amounts = Quantities::new();
         for (_, resources) in &required_tasks {
             required_amounts.add_resources(resources);
         }
-        let is_within_limit = !self.would_exceed_pool_limit(pool, rules, &required_amounts);
-        let outcome = self.take_waiting_claim(lane_index, role, &required_amounts);
+        Some(WaitingNeeds {
+            required_amounts,
+            wants_more: request.wanted > request.required || lane.has_further_demands(),
+        })
+    }
 
-        // Step 4: record the work that no claim covers as unserved. Work that would exceed its pool's limit is left
-        // out: it could not start even on a free agent, so other pools need not leave agents to it.
-        let has_unclaimed_work = wants_more || outcome == ClaimOutcome::NoClaim;
-        if has_unclaimed_work && is_within_limit {
-            self.record_unserved(lane_index, role, required_amounts);
+    /// In a pool where runs bid for room, the bid of a run that has to wait can raise the price.
+    fn record_bid_as_lost(&mut self, lane_index: LaneIndex, role: &'a str) {
+        let lane = &self.queue.lanes[lane_index];
+        if let BidStatus::Priced(bid) = lane.bid_in(role)
+            && let Some(demand) = &lane.current_demand
+        {
+            let pool = PoolName::from_role(role);
+            self.decisions.record_losing_bid(pool, &demand.owner, bid);
         }
     }
 
@@ -141,19 +160,29 @@ impl<'a> Pass<'_, 'a> {
             self.cluster
                 .release_waiting_claim(pool, stored_claim_of_pool, &selected_room);
         }
-        let Some(mut claim) = selected_claim else {
+        let Some(claim) = selected_claim else {
             return ClaimOutcome::NoClaim;
         };
+        self.activate_waiting_claim(role, claim, &stored_room);
+        ClaimOutcome::Claimed
+    }
 
-        // Put the selected claim into effect. This flag makes all other work of the pool respect it.
+    /// Makes frameworks and the other work of the pool respect a claim. `stored_room` is what its owner had claimed before.
+    fn activate_waiting_claim(
+        &mut self,
+        role: &'a str,
+        mut claim: WaitingClaim,
+        stored_room: &RoomByNode,
+    ) {
         claim.is_first_in_pool = true;
         claim.is_stored = !stored_room.is_empty();
         // The allocator, which offers free resources to frameworks, knows only of stored claims. It would otherwise
         // offer the newly claimed room.
-        self.withhold_unstored_room(role, &claim.parts, &stored_room);
-        self.store_or_postpone(role, &claim, &stored_room);
-        self.cluster.waiting_claims.insert(pool, claim);
-        ClaimOutcome::Claimed
+        self.withhold_unstored_room(role, &claim.parts, stored_room);
+        self.store_or_postpone(role, &claim, stored_room);
+        self.cluster
+            .waiting_claims
+            .insert(PoolName::from_role(role), claim);
     }
 
     /// False if an earlier turn has decided the pool's claim, or `owner` has the claim of another pool.

@@ -10,6 +10,7 @@
 //! of the planner, that demand keeps its old claim, gets a new one, or is left without one.
 
 use regency_resources::{Quantities, Resources};
+use regency_state::model::Task;
 use regency_state::quota_amounts;
 use regency_types::DurationMs;
 
@@ -19,6 +20,7 @@ use crate::owner::Owner;
 use crate::pass::Pass;
 use crate::pass::memory::continue_timer;
 use crate::pass::queue::LaneIndex;
+use crate::placement::PlacementRequest;
 use crate::room_rules::RoomRules;
 
 /// A demand is *starving* once it has been the first in line in its pool for this long. It may then claim room that
@@ -50,15 +52,7 @@ impl<'a> Pass<'_, 'a> {
             return None;
         }
 
-        // Measure how long the owner has been first in its pool. Each pass copies the timers that still apply from the
-        // previous pass into its own memory.
-        let wait_time = continue_timer(
-            &self.previous_timers.first_in_pool,
-            &mut self.memory.timers.first_in_pool,
-            owner,
-            self.now,
-        );
-        let is_starving = wait_time >= STARVATION;
+        let is_starving = self.continue_first_in_pool_timer(owner) >= STARVATION;
 
         // Propose new claims, on the nodes that this owner may take.
         let pool = PoolName::from_role(role);
@@ -88,6 +82,16 @@ impl<'a> Pass<'_, 'a> {
             let is_last_resort = self.idles_above_limit(pool, claim);
             (is_last_resort, ready_time)
         })
+    }
+
+    /// Returns for how long `owner` has been the first to wait in its pool, and carries that over to the next pass.
+    fn continue_first_in_pool_timer(&mut self, owner: &Owner) -> DurationMs {
+        continue_timer(
+            &self.previous_timers.first_in_pool,
+            &mut self.memory.timers.first_in_pool,
+            owner,
+            self.now,
+        )
     }
 
     /// Proposes up to two new claims, by placing the demand as if all tasks of jobs had ended.
@@ -164,24 +168,34 @@ impl<'a> Pass<'_, 'a> {
             // The app can claim nothing in this role now, so there is nothing to compare the claim with.
             return true;
         };
-        // Each part must be large enough for an instance of the app as it is now, and no larger.
         claim.parts.iter().all(|(node_index, part)| {
-            // If the new instance replaces one on this node, the claim covers only the difference.
-            let mut freed_by_predecessor = Resources::new();
-            if let Some(task) = lane.predecessor()
-                && self.cluster.node_index_of(&task.agent) == Some(*node_index)
-            {
-                freed_by_predecessor = task.resources.clone();
-            }
-            let room = part + &freed_by_predecessor;
-            let Ok(task_resources) =
-                self.cluster
-                    .fit(*node_index, request.shape, &room, request.seed)
-            else {
-                return false;
-            };
-            let needed = task_resources.saturating_sub(&freed_by_predecessor);
-            quota_amounts(&needed).contains(&quota_amounts(part))
+            self.fits_instance_exactly(*node_index, part, request, lane.predecessor())
         })
+    }
+
+    /// Whether a part of a claim is large enough for one instance, and no larger.
+    fn fits_instance_exactly(
+        &self,
+        node_index: NodeIndex,
+        part: &Resources,
+        request: PlacementRequest<'_, 'a>,
+        predecessor: Option<&Task>,
+    ) -> bool {
+        // If the new instance replaces one on this node, the claim covers only the difference.
+        let mut freed_by_predecessor = Resources::new();
+        if let Some(task) = predecessor
+            && self.cluster.node_index_of(&task.agent) == Some(node_index)
+        {
+            freed_by_predecessor = task.resources.clone();
+        }
+        let room = part + &freed_by_predecessor;
+        let Ok(task_resources) = self
+            .cluster
+            .fit(node_index, request.shape, &room, request.seed)
+        else {
+            return false;
+        };
+        let needed = task_resources.saturating_sub(&freed_by_predecessor);
+        quota_amounts(&needed).contains(&quota_amounts(part))
     }
 }
