@@ -128,58 +128,66 @@ impl Scaler {
             program: inputs.program,
             now: inputs.now,
         };
-        let ScalerInputs {
-            state,
-            program,
-            now,
-            ..
-        } = inputs;
 
-        // Step 1: join the recorded machines with their agents.
         let snapshot = GroupSnapshot::new(&inputs, &hosts);
         let mut round = ScalerRound::default();
-        self.update_underused_since(state, &snapshot, now);
+        self.update_underused_since(inputs.state, &snapshot, inputs.now);
+        self.advance_machines(&inputs, &snapshot, &mut round);
+        self.resize_groups(&inputs, &snapshot, &mut round);
+        round
+    }
 
-        // Step 2: move the machines through their phases, and decide the calls of the program.
-        if let Some(program) = program {
-            self.listings
-                .update(&mut self.calls, &inputs, program, &snapshot);
-            let lifecycle = MachineLifecycle {
-                inputs: &inputs,
-                snapshot: &snapshot,
-                calls: &self.calls,
-                listings: &self.listings,
-                boot_timeout: program.boot_timeout,
-            };
-            round.commands = lifecycle.transition_commands();
-            round.calls =
-                self.calls
-                    .begin_due_calls(needed_calls(&snapshot), program.calls_max, now);
-        }
+    /// Moves the machines through their phases, and decides the calls of the program.
+    fn advance_machines(
+        &mut self,
+        inputs: &ScalerInputs<'_>,
+        snapshot: &GroupSnapshot<'_>,
+        round: &mut ScalerRound,
+    ) {
+        let Some(program) = inputs.program else {
+            return;
+        };
+        self.listings
+            .update(&mut self.calls, inputs, program, snapshot);
+        let lifecycle = MachineLifecycle {
+            inputs,
+            snapshot,
+            calls: &self.calls,
+            listings: &self.listings,
+            boot_timeout: program.boot_timeout,
+        };
+        round.commands = lifecycle.transition_commands();
+        round.calls =
+            self.calls
+                .begin_due_calls(needed_calls(snapshot), program.calls_max, inputs.now);
+    }
 
-        // Step 3: plan which machines to add and which agents may leave.
-        self.host_samples.update(&snapshot);
+    /// Plans which machines to add and which agents may leave, and turns that plan into a status and commands.
+    fn resize_groups<'a>(
+        &mut self,
+        inputs: &ScalerInputs<'a>,
+        snapshot: &'a GroupSnapshot<'a>,
+        round: &mut ScalerRound,
+    ) {
+        self.host_samples.update(snapshot);
         let sizer = GroupSizer {
             host_samples: &self.host_samples,
-            inputs: &inputs,
-            snapshot: &snapshot,
+            inputs,
+            snapshot,
             calls: &self.calls,
             underused_since: &self.underused_since,
         };
         let plan = sizer.plan();
-
-        // Step 4: turn the plan into a status and into commands.
         round.status = status::group_list(&sizer, &plan, &self.listings);
         // A cluster that was just restored from a backup does not know yet what its agents run, so no group is resized.
-        if let Some(program) = program
+        if let Some(program) = inputs.program
             && !snapshot.awaits_agents_after_restore
         {
             round.commands.extend(scale_in::commands(&sizer, &plan));
             round
                 .commands
-                .extend(self.request_machines(&inputs, program, &snapshot, &plan));
+                .extend(self.request_machines(inputs, program, snapshot, &plan));
         }
-        round
     }
 
     fn update_hosts(&mut self, state: &State) {

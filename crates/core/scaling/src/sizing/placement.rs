@@ -59,23 +59,32 @@ impl<'a> GroupSizer<'a, '_> {
         }
         let mut unplaced_work = Vec::new();
         for tasks in self.inputs.pending {
-            let avoids_gpus = LazyCell::new(|| self.fits_template_without_gpus(tasks));
-            // If the tasks' constraints rule out all sampled hosts of a group, a new host is unlikely to suit them.
-            let excluded = self.host_samples.excluded_groups(tasks);
-            let is_unsuitable = |node: &Node<'_>| {
-                let is_excluded = node.group.is_some_and(|group| excluded.contains(&group));
-                is_excluded || (has_gpus(node.agent) && *avoids_gpus)
-            };
-            let may_use = |node: &Node<'_>| match node.kind {
-                NodeKind::New => !is_unsuitable(node),
-                // A machine that exists may take any task that fits.
-                NodeKind::Active | NodeKind::Booting | NodeKind::Leaving => true,
-            };
-            if let Err(obstacle) = trial.place(tasks, may_use) {
+            if let Err(obstacle) = self.place_on_suitable_nodes(&mut trial, tasks) {
                 unplaced_work.push(UnplacedWork { tasks, obstacle });
             }
         }
         (trial, unplaced_work)
+    }
+
+    /// Places tasks on the machines that exist, and on the new ones that are worth requesting for them.
+    fn place_on_suitable_nodes<'t>(
+        &self,
+        trial: &mut Trial<'t>,
+        tasks: &PendingTasks<'t>,
+    ) -> Result<(), Obstacle> {
+        let avoids_gpus = LazyCell::new(|| self.fits_template_without_gpus(tasks));
+        // If the tasks' constraints rule out all sampled hosts of a group, a new host is unlikely to suit them.
+        let excluded = self.host_samples.excluded_groups(tasks);
+        let is_unsuitable = |node: &Node<'_>| {
+            let is_excluded = node.group.is_some_and(|group| excluded.contains(&group));
+            is_excluded || (has_gpus(node.agent) && *avoids_gpus)
+        };
+        let may_use = |node: &Node<'_>| match node.kind {
+            NodeKind::New => !is_unsuitable(node),
+            // A machine that exists may take any task that fits.
+            NodeKind::Active | NodeKind::Booting | NodeKind::Leaving => true,
+        };
+        trial.place(tasks, may_use)
     }
 
     /// The owners of the claims that will keep waiting, because their tasks find no room even with new machines.
@@ -157,25 +166,22 @@ impl<'a> GroupSizer<'a, '_> {
         // Second, keep every agent of a stuck claim that also runs app instances. Otherwise both the instances and the
         // claim would have to move to another agent, where the claim would take the room that the instances need.
         let state = self.inputs.state;
-        // Instances of apps that run on every agent do not move, and so do not count.
-        let has_movable_instances = |agent: &Agent| {
-            agent.tasks.iter().any(|key| {
-                SERVICES.has_id(key.framework.as_str()) && !every_agent::is_instance(key)
-            })
-        };
-        for claim in stuck_claim_owners
+        let stuck_claims = stuck_claim_owners
             .iter()
-            .filter_map(|owner| state.claim(owner))
-        {
-            for id in claim.parts.keys() {
-                if state
-                    .agent(id)
-                    .is_some_and(|agent| has_movable_instances(agent))
-                {
-                    kept.insert(id.clone());
-                }
+            .filter_map(|owner| state.claim(owner));
+        for id in stuck_claims.flat_map(|claim| claim.parts.keys()) {
+            if let Some(agent) = state.agent(id)
+                && has_movable_instances(agent)
+            {
+                kept.insert(id.clone());
             }
         }
         kept
     }
+}
+
+/// Instances of apps that run on every agent do not move, and so do not count.
+fn has_movable_instances(agent: &Agent) -> bool {
+    let mut tasks = agent.tasks.iter();
+    tasks.any(|key| SERVICES.has_id(key.framework.as_str()) && !every_agent::is_instance(key))
 }

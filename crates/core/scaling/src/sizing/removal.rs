@@ -32,11 +32,11 @@ struct ShrinkProgress {
     is_growing: bool,
 }
 
-/// Whether the active agents did not suffice, so that the trial uses a booting, leaving or new machine of a group.
-fn needs_further_machine(trial: &Trial<'_>, group: &GroupName) -> bool {
-    trial.nodes().iter().any(|node| {
-        node.group == Some(group.as_str()) && node.is_in_use && node.kind != NodeKind::Active
-    })
+impl ShrinkProgress {
+    fn count_removal(&mut self, agent: &Agent) {
+        self.n_staying -= 1;
+        self.is_agent_with_tasks_leaving |= has_ordinary_tasks(agent);
+    }
 }
 
 impl<'a> GroupSizer<'a, '_> {
@@ -50,53 +50,43 @@ impl<'a> GroupSizer<'a, '_> {
     ) where
         'a: 't,
     {
-        let mut members = self.snapshot.members_in(name);
         let pause_reason = self.why_scale_in_is_paused(name);
-        let mut progress = ShrinkProgress {
-            n_staying: self.n_staying(name),
-            is_agent_with_tasks_leaving: members
-                .any(|member| member.is_leaving() && member.agent.is_some_and(has_ordinary_tasks)),
-            is_growing: needs_further_machine(trial, name),
-        };
-        let node_indexes: BTreeMap<_, _> = trial
-            .nodes()
-            .iter()
-            .enumerate()
-            .map(|(node_index, node)| (node.agent.id.clone(), node_index))
-            .collect();
+        let mut progress = self.progress_before_removals(trial, name);
+        let node_indexes = node_indexes_by_agent(trial);
         for (agent, machine) in self.removal_candidates(name) {
             let node_index = node_indexes.get(&agent.id).copied();
             let is_group_above_max = progress.n_staying > group.max as usize;
             let node = node_index.map(|node_index| &trial.nodes()[node_index]);
-            let reason = self
+            let kept_for_claims = &plan.agents_kept_for_claims;
+            let reason_to_stay = self
                 .agent_reason_to_stay(agent, machine)
                 .or_else(|| {
-                    self.group_reason_to_stay(
-                        agent,
-                        node,
-                        group,
-                        &progress,
-                        &plan.agents_kept_for_claims,
-                    )
+                    self.group_reason_to_stay(agent, node, group, &progress, kept_for_claims)
                 })
                 .or(pause_reason);
-            let verdict = match reason {
+            let removal = match reason_to_stay {
                 Some(reason) => Err(RemovalObstacle::Condition(reason)),
                 None => trial.all_or_none(|trial| {
                     self.try_without_agent(trial, agent, node_index, group, is_group_above_max)
                 }),
             };
-            match verdict {
-                Ok(()) => {
-                    progress.n_staying -= 1;
-                    progress.is_agent_with_tasks_leaving |= has_ordinary_tasks(agent);
-                    plan.agents_to_evacuate.insert(agent.id.clone());
-                }
-                Err(obstacle) => {
-                    plan.reasons_to_stay
-                        .insert(agent.id.clone(), obstacle.to_string());
-                }
+            if let Err(obstacle) = removal {
+                plan.reasons_to_stay
+                    .insert(agent.id.clone(), obstacle.to_string());
+                continue;
             }
+            progress.count_removal(agent);
+            plan.agents_to_evacuate.insert(agent.id.clone());
+        }
+    }
+
+    fn progress_before_removals(&self, trial: &Trial<'_>, name: &GroupName) -> ShrinkProgress {
+        let mut members = self.snapshot.members_in(name);
+        ShrinkProgress {
+            n_staying: self.n_staying(name),
+            is_agent_with_tasks_leaving: members
+                .any(|member| member.is_leaving() && member.agent.is_some_and(has_ordinary_tasks)),
+            is_growing: needs_further_machine(trial, name),
         }
     }
 
@@ -201,4 +191,18 @@ impl<'a> GroupSizer<'a, '_> {
         let mut claims = self.inputs.state.claims();
         claims.any(|claim| claim.is_assured && claim.parts.contains_key(&agent.id))
     }
+}
+
+/// Whether the active agents did not suffice, so that the trial uses a booting, leaving or new machine of a group.
+fn needs_further_machine(trial: &Trial<'_>, group: &GroupName) -> bool {
+    trial.nodes().iter().any(|node| {
+        node.group == Some(group.as_str()) && node.is_in_use && node.kind != NodeKind::Active
+    })
+}
+
+fn node_indexes_by_agent(trial: &Trial<'_>) -> BTreeMap<AgentId, usize> {
+    let nodes = trial.nodes().iter().enumerate();
+    nodes
+        .map(|(node_index, node)| (node.agent.id.clone(), node_index))
+        .collect()
 }

@@ -12,6 +12,7 @@ use regency_workload::explain::nearest_miss;
 
 use super::potential_agents::NEW_MACHINES_PER_ROUND_MAX;
 use super::{GroupSizer, has_gpus};
+use crate::document::Group;
 use crate::name::GroupName;
 
 impl GroupSizer<'_, '_> {
@@ -65,23 +66,8 @@ impl GroupSizer<'_, '_> {
                 reasons.push(format!(
                     "its constraints exclude the agents that {name} has had"
                 ));
-            } else if self.is_backing_off(name, group) {
-                reasons.push(format!("the machines of {name} do not come"));
-            } else if self.snapshot.headroom(name) > NEW_MACHINES_PER_ROUND_MAX {
-                // The group's maximum allows more machines than one round may add, so later rounds continue.
-                reasons.push(format!(
-                    "{name} grows by {NEW_MACHINES_PER_ROUND_MAX} at a time"
-                ));
             } else {
-                // This round could use every machine that the maximum allows, and the tasks still found no room.
-                reasons.push(format!(
-                    "needs more than the maximum of {name}, {}",
-                    group.max
-                ));
-                let is_switched_off = group.max == 0;
-                if !is_switched_off {
-                    at_maximum.insert((*name).clone());
-                }
+                reasons.push(self.explain_limited_growth(name, group, at_maximum));
             }
         }
         if !reasons.is_empty() {
@@ -95,5 +81,26 @@ impl GroupSizer<'_, '_> {
             &misses,
         );
         format!("fits no template; with one agent of each, {nearest}")
+    }
+
+    /// The reason why a group whose template suits the tasks does not get enough machines for them.
+    fn explain_limited_growth(
+        &self,
+        name: &GroupName,
+        group: &Group,
+        at_maximum: &mut BTreeSet<GroupName>,
+    ) -> String {
+        if self.is_backing_off(name, group) {
+            return format!("the machines of {name} do not come");
+        }
+        // If the group's maximum allows more machines than one round may add, later rounds continue.
+        if self.snapshot.headroom(name) > NEW_MACHINES_PER_ROUND_MAX {
+            return format!("{name} grows by {NEW_MACHINES_PER_ROUND_MAX} at a time");
+        }
+        let is_switched_off = group.max == 0;
+        if !is_switched_off {
+            at_maximum.insert(name.clone());
+        }
+        format!("needs more than the maximum of {name}, {}", group.max)
     }
 }
