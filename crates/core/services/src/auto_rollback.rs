@@ -16,7 +16,7 @@ use serde_json::json;
 
 use self::failure::failure_cause;
 use crate::request::{Context, Plan, Request, UpdateMode};
-use crate::{Action, AppChange, Catalog, Definition, Deployment, Error};
+use crate::{Action, AppChange, Catalog, Definition, Deployment, Error, Service, Version};
 
 /// The rollback of a failed deployment.
 #[derive(Debug)]
@@ -60,34 +60,66 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
-    // Step 1: find the first app that has failed.
-    //
+    let failed = first_failed_app(catalog, deployment, now, wall)?;
+    if may_harm_data(catalog, deployment) {
+        return None;
+    }
+    let failed_config = failed.service.definition()?.config;
+    Some(AutoRollback {
+        failed: deployment,
+        request: rollback_request(deployment, &failed, failed_config),
+        author: rollback_author(catalog, deployment, failed_config),
+        reason: format!(
+            "rolled back automatically, because {:.100} {}",
+            failed.service.id.as_str(),
+            failed.cause
+        ),
+    })
+}
+
+struct FailedApp<'a> {
+    service: &'a Service,
+    /// The `config` that the app had before the deployment.
+    previous_config: Version,
+    cause: String,
+}
+
+fn first_failed_app<'a>(
+    catalog: &'a Catalog,
+    deployment: &Deployment,
+    now: ClusterTime,
+    wall: WallTime,
+) -> Option<FailedApp<'a>> {
     // Intended waits do not count against the deadline. Here its start is moved by the shutdown delays of old
     // instances. Pauses at gates are left out, because `failure_cause` adds them and they would otherwise count twice.
     let ignore_gate_pauses = |_: &Definition| DurationMs(0);
     let shutdown_delays = deployment.planned_delays(catalog, ignore_gate_pauses);
     let deadline_start = deployment.began + shutdown_delays;
     // `own_changes` leaves out the apps that a later deployment has taken over.
-    let (service, previous_version, cause) = deployment.own_changes().find_map(|change| {
+    deployment.own_changes().find_map(|change| {
         let cause = failure_cause(catalog, deployment, change, deadline_start, now, wall)?;
         let service = catalog.services.get(&change.app)?;
-        Some((service, service.version(change.before?)?, cause))
-    })?;
+        Some(FailedApp {
+            service,
+            previous_config: service.version(change.before?)?.config,
+            cause,
+        })
+    })
+}
 
-    // Step 2: leave a risky rollback to a person.
-    if may_harm_data(catalog, deployment) {
-        return None;
-    }
-
-    // Step 3: choose the version to return to. Suppose version 1 serves, version 2 is broken, and version 3 fails to
-    // correct it. Undoing this deployment would return to version 2. So if the deployment has only this app, the app is
-    // set to the version that still serves.
-    let failed_config = service.definition()?.config;
+/// Normally the request undoes the deployment. But suppose version 1 serves, version 2 is broken, and version 3 fails to
+/// correct it. Undoing would return to version 2. So if the deployment has only this app, the app is set to version 1.
+fn rollback_request(
+    deployment: &Deployment,
+    failed: &FailedApp<'_>,
+    failed_config: Version,
+) -> Request {
+    let service = failed.service;
     let mut with_other_config = service.versions().filter(|it| it.config != failed_config);
     let serving = with_other_config.find(|it| service.is_served_by(it));
     let has_one_app = deployment.changes.len() == 1;
-    let request = match serving {
-        Some(serving) if has_one_app && serving.config != previous_version.config => {
+    match serving {
+        Some(serving) if has_one_app && serving.config != failed.previous_config => {
             Request::UpdateApp(
                 service.id.clone(),
                 json!({"version": serving.version}),
@@ -95,23 +127,22 @@ fn rollback<'a>(
             )
         }
         _ => Request::RollBack(deployment.id.clone()),
-    };
+    }
+}
 
-    // Step 4: choose the author. If one user upgraded the app and another then scaled it, `deployment` is the scaling.
-    // The rollback is made in the name of the first user, since the second may have no right to run the old version. A
-    // deployment of several apps keeps its own author, because its rollback changes the other apps too.
+/// If one user upgraded the app and another then scaled it, `deployment` is the scaling. The rollback is made in the
+/// name of the first user, since the second may have no right to run the old version. A deployment of several apps keeps
+/// its own author, because its rollback changes the other apps too.
+fn rollback_author<'a>(
+    catalog: &'a Catalog,
+    deployment: &'a Deployment,
+    failed_config: Version,
+) -> Option<&'a str> {
+    let has_one_app = deployment.changes.len() == 1;
     let upgrade = catalog
         .running_deployments()
         .find(|it| has_one_app && it.version == failed_config);
-    Some(AutoRollback {
-        failed: deployment,
-        author: upgrade.unwrap_or(deployment).author.as_deref(),
-        reason: format!(
-            "rolled back automatically, because {:.100} {cause}",
-            service.id.as_str()
-        ),
-        request,
-    })
+    upgrade.unwrap_or(deployment).author.as_deref()
 }
 
 /// Whether undoing a deployment could run an old version on newer data, or delete an app with volumes.

@@ -2,15 +2,6 @@
 //!
 //! When a request creates or updates an app, `read` lays the request's fields over the earlier definition, if it is
 //! given one, then fills in defaults and validates the result.
-//!
-//! Regency's apps have fields that Marathon lacks, and responses normally hide them. Before an update is read,
-//! `with_non_marathon_fields` copies them from the stored app, since a Marathon client would otherwise remove them
-//! without knowing. There are two rules:
-//!
-//! - A field in `NON_MARATHON_FIELDS` is copied whenever the request omits it.
-//! - `autoscale` is copied only if the request sends back a response that hid it, so it is not in that list.
-
-use std::borrow::Cow;
 
 use regency_workload::Violations;
 use regency_workload::json::{deserialize_with_path, object};
@@ -46,26 +37,13 @@ pub(crate) fn read(
     patterns: &mut PatternBudget,
 ) -> Result<App, Error> {
     let given = normalized_fields(body, id, group)?;
-    let mut merged = base.map_or_else(|| json!({"role": defaults.role}), |base| json!(base));
-    for (key, value) in &given {
-        merged[key] = value.clone();
-    }
-    // An explicit null removes a field that Marathon lacks. The nulls are looked up in `body`, since `given` has none.
-    for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
-        if let (Some(Value::Null), Some(fields)) = (body.get(field), merged.as_object_mut()) {
-            fields.remove(field);
-        }
-    }
+    let merged = merged_fields(base, &given, body, defaults);
     let mut app: App = deserialize_with_path(&merged)?;
     // An app that leaves the host's network does not inherit the ports that `base` had there.
     if app.network_mode() != NetworkMode::Host && !given.contains_key("portDefinitions") {
         app.port_definitions = None;
     }
-    for network in &mut app.networks {
-        if network.mode == NetworkMode::Container && network.name.is_none() {
-            network.name = defaults.network.map(str::to_owned);
-        }
-    }
+    name_networks(&mut app.networks, defaults.network);
     fill_defaults(&mut app, &merged);
     // A short regular expression can compile to a megabyte, so those of one request share a memory budget.
     patterns.charge(&app.constraints, "/constraints")?;
@@ -101,6 +79,34 @@ fn normalized_fields(
         quote_numbers(constraints);
     }
     Ok(fields)
+}
+
+/// Lays `given`, the normalized fields of `body`, over those of `base`.
+fn merged_fields(
+    base: Option<&App>,
+    given: &Map<String, Value>,
+    body: &Value,
+    defaults: Defaults<'_>,
+) -> Value {
+    let mut merged = base.map_or_else(|| json!({"role": defaults.role}), |base| json!(base));
+    for (key, value) in given {
+        merged[key] = value.clone();
+    }
+    // An explicit null removes a field that Marathon lacks. The nulls are looked up in `body`, since `given` has none.
+    for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
+        if let (Some(Value::Null), Some(fields)) = (body.get(field), merged.as_object_mut()) {
+            fields.remove(field);
+        }
+    }
+    merged
+}
+
+fn name_networks(networks: &mut [Network], default_name: Option<&str>) {
+    for network in networks {
+        if network.mode == NetworkMode::Container && network.name.is_none() {
+            network.name = default_name.map(str::to_owned);
+        }
+    }
 }
 
 /// Makes the paths of dependencies absolute.
@@ -141,44 +147,6 @@ pub fn with_defaults(id: &PathId, body: &Value, defaults: Defaults<'_>) -> Resul
         defaults,
         &mut PatternBudget::default(),
     )
-}
-
-/// Adds to a body the stored app's [`NON_MARATHON_FIELDS`] that it does not mention. Marathon's clients do not know
-/// these fields, and would otherwise remove them with each update.
-pub(crate) fn with_non_marathon_fields<'a>(
-    body: &'a Value,
-    stored: Option<&App>,
-) -> Cow<'a, Value> {
-    let mut body = Cow::Borrowed(body);
-    // A user ends autoscaling by omitting `autoscale`. But a Marathon client that reads an app, edits it and sends it
-    // back omits the field only because it never saw it. Two fields that exist only in responses reveal that case:
-    // `versionInfo` is sent to all clients, and `condition` only to those that also receive Regency's own fields.
-    let is_copy_of_response = body.get("versionInfo").is_some();
-    let has_seen_regency_fields = body.get("condition").is_some();
-    let was_autoscale_hidden = is_copy_of_response && !has_seen_regency_fields;
-    let has_hidden_fields = |app: &&App| {
-        sets_non_marathon_field(app) || (was_autoscale_hidden && app.autoscale.is_some())
-    };
-    let Some(stored) = stored.filter(has_hidden_fields) else {
-        return body;
-    };
-    let mut stored = json!(stored);
-    if let Some(fields) = body.to_mut().as_object_mut() {
-        for field in NON_MARATHON_FIELDS
-            .into_iter()
-            .chain(was_autoscale_hidden.then_some("autoscale"))
-        {
-            fields.entry(field).or_insert(stored[field].take());
-        }
-    }
-    body
-}
-
-/// Whether an app sets any of [`NON_MARATHON_FIELDS`].
-fn sets_non_marathon_field(app: &App) -> bool {
-    // Each of these fields was introduced at one of two feature levels, so the checks for those levels cover the list.
-    // The first covers `upstreams` and `shutdownDelaySeconds`, and the second covers all the others.
-    app.uses_discovery_fields() || app.first_field_needing_applications_level().is_some()
 }
 
 /// The default `minimumHealthCapacity` of an app whose upgrade stops an old instance before it starts the new one.
