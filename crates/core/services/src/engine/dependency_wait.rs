@@ -28,21 +28,7 @@ impl<'a> Reconciler<'_, 'a> {
         awaited_app: &PathId,
     ) -> AppDecision<'a> {
         let counted = self.counted_instances(newest, active);
-        // A single-instance app can be set to wait for an unreachable instance, which may still run, instead of
-        // replacing it. If the newest version has that setting, the previous version must not launch a second instance
-        // either.
-        let forbids_second_instance = newest.app.waits_for_unreachable();
-        let is_only_slot_taken = forbids_second_instance && self.free_slots(newest, &counted) == 0;
-        let previous = change
-            .before
-            .and_then(|version| self.service.version(version));
-        let launchable_previous = if is_only_slot_taken {
-            None
-        } else {
-            // The previous version may itself be stuck at a gate before which none of its instances may start.
-            previous.filter(|it| !it.awaits_dependencies_or_before_deploy())
-        };
-        let mut decision = match launchable_previous {
+        let mut decision = match self.launchable_previous(change, newest, &counted) {
             None => AppDecision::default(),
             Some(previous) if previous.app.every_agent => {
                 self.cover_agents(previous, active, CoverMode::FillOnly)
@@ -61,6 +47,23 @@ impl<'a> Reconciler<'_, 'a> {
             decision.demand = self.demand_if_any(newest, n_lacking(newest, &counted), hold);
         }
         decision
+    }
+
+    /// The version from before `change`, if instances of it may start.
+    fn launchable_previous(
+        &self,
+        change: &AppChange,
+        newest: &Definition,
+        counted: &[&Instance],
+    ) -> Option<&'a Arc<Definition>> {
+        // A single-instance app can be set to wait for an unreachable instance, which may still run, instead of
+        // replacing it. If the newest version has that setting, the previous version must not launch a second instance
+        // either.
+        if newest.app.waits_for_unreachable() && self.free_slots(newest, counted) == 0 {
+            return None;
+        }
+        let previous = self.service.version(change.before?)?;
+        (!previous.awaits_dependencies_or_before_deploy()).then_some(previous)
     }
 
     /// Requests instances of the previous version, up to the lower of the two versions' counts.

@@ -13,6 +13,7 @@ use regency_planner::{Fit, Owner, VolumeChoice};
 use regency_resources::{ResourceKey, Resources};
 use regency_state::model::Framework;
 use regency_types::OfferId;
+use regency_wire::v1::TaskInfo;
 use regency_workload::Call;
 use regency_workload::every_agent::TASK_ID_SUFFIX;
 use regency_workload::offers::{self, MergedOffer};
@@ -42,10 +43,33 @@ pub(super) struct Placement<'a> {
     by_app: Vec<AppOffers<'a>>,
     /// The offers that belong to no app. They are declined.
     unowned: Vec<OfferId>,
+    size: RoundSize,
+}
+
+/// The size of what a round has planned.
+#[derive(Default)]
+struct RoundSize {
     /// The number of operations so far. All launches on one offer count as one.
     n_operations: usize,
     /// The encoded size of the tasks so far.
     bytes: usize,
+}
+
+impl RoundSize {
+    /// A further task on an offer that already has launches adds no operation, so `ROUND_MAX` does not stop it.
+    /// Otherwise the ACCEPT would give up the rest of the offer, and the planner would have to offer it again.
+    fn allows_task_on(&self, offered: &MergedOffer<'_>) -> bool {
+        let has_launches = !offered.accept.tasks.is_empty();
+        self.bytes < TASK_BYTES_MAX && (has_launches || self.n_operations < ROUND_MAX)
+    }
+
+    /// Counts a task that is about to be added to an offer.
+    fn count_task(&mut self, task: &TaskInfo, offered: &MergedOffer<'_>) {
+        self.bytes += task.encoded_len();
+        if offered.accept.tasks.is_empty() {
+            self.n_operations += 1;
+        }
+    }
 }
 
 impl<'a> Placement<'a> {
@@ -83,8 +107,7 @@ impl<'a> Placement<'a> {
             inputs,
             by_app,
             unowned,
-            n_operations: 0,
-            bytes: 0,
+            size: RoundSize::default(),
         }
     }
 
@@ -104,7 +127,7 @@ impl<'a> Placement<'a> {
             offers.find(|it| it.agent.id == set.agent && it.free.contains(&set.resources))
         {
             offered.accept.destroy.push(set.resources.clone());
-            self.n_operations += 1;
+            self.size.n_operations += 1;
         }
     }
 
@@ -139,13 +162,7 @@ impl<'a> Placement<'a> {
                 .iter_mut()
                 .filter(|it| it.accept.role == *role)
             {
-                // A further task on an offer that already has launches adds no operation, so `ROUND_MAX` does not
-                // stop it. Otherwise the ACCEPT would give up the rest of the offer, and the planner would have to
-                // offer it again.
-                let has_launches = !offered.accept.tasks.is_empty();
-                let exceeds_operations = self.n_operations >= ROUND_MAX && !has_launches;
-                let is_round_full = self.bytes >= TASK_BYTES_MAX || exceeds_operations;
-                if is_round_full {
+                if !self.size.allows_task_on(offered) {
                     offers.keeps_unused = true;
                     continue;
                 }
@@ -163,10 +180,7 @@ impl<'a> Placement<'a> {
                 };
                 shape.record_placed_task(offered.agent, offered.host, &fit.total());
                 let task = launch_on(offered, demand, fit, &uuid, relaunch_number);
-                self.bytes += task.encoded_len();
-                if !has_launches {
-                    self.n_operations += 1;
-                }
+                self.size.count_task(&task, offered);
                 tasks.push(task.task_id.value.clone());
                 offered.accept.tasks.push(task);
                 *uuid_counter += 1;
@@ -205,7 +219,7 @@ fn launch_on(
     fit: Fit,
     uuid: &str,
     relaunch_number: u64,
-) -> regency_wire::v1::TaskInfo {
+) -> TaskInfo {
     let definition = &*demand.definition;
     let instance = instance_id(&definition.app.id, uuid);
     let (task, volumes) = match &fit.volumes {

@@ -6,15 +6,11 @@
 //! An instance is *active* if it has not ended and is not being killed. It is also *counted* towards the app's
 //! `instances`, unless it was given up as unreachable.
 
-use std::sync::Arc;
-
 use super::demand::InstanceScope;
 use super::dependency_wait::has_begun;
 use super::directives::DeploymentDirectives;
-use super::every_agent::CoverMode;
-use super::free_slots::free_slots;
 use super::unreachable::agent_just_returned;
-use super::{Demand, RoundInputs, rollout};
+use super::{Demand, RoundInputs};
 use crate::{Definition, Instance, Service};
 
 /// The inputs for one app.
@@ -122,81 +118,17 @@ impl<'a> Reconciler<'_, 'a> {
         }
     }
 
-    /// Takes one step of the rolling update that brings the instances in `scope` to `definition`. The scope is normally
-    /// all instances. While an upgrade is paused, as at a canary, the old and the new version are each rolled out
-    /// separately over their own instances.
-    ///
-    /// `rollout::next_step` chooses the kills and the number of launches. This function gathers its inputs, and turns
-    /// its result into a demand. For example, if an app lacks 5 instances of `definition` (`n_lacking`) and its upgrade
-    /// strategy allows 2 more to exist (`n_free_slots`), the step launches 2, and the demand records that 5 are
-    /// lacking.
-    ///
-    /// A step may also name a *predecessor*: an instance that must stop before its successor can start.
-    pub(super) fn roll_out(
-        &self,
-        definition: &Arc<Definition>,
-        active: &[&'a Instance],
-        scope: InstanceScope,
-    ) -> AppDecision<'a> {
-        if definition.app.every_agent {
-            return self.cover_agents(definition, active, CoverMode::FillAndReplace);
-        }
-        let mut counted = self.counted_instances(definition, active);
-        counted.retain(|it| scope.contains(it));
-        let n_lacking = n_lacking(definition, &counted);
-        // An app that allows a single instance kills an unreachable one as soon as its successor runs.
-        let mut decision = AppDecision {
-            kills: self.replaced_single_instances(definition, active),
-            ..AppDecision::default()
-        };
-        // Instances on draining agents need replacements too.
-        let needs_launches = n_lacking > 0 || self.service.counts().on_draining_agents > 0;
-        if needs_launches && let Some(hold) = self.launch_refusal(definition) {
-            // Nothing is killed that could not be replaced.
-            decision.demand = self.demand_if_any(definition, n_lacking, Some(hold));
-            return decision;
-        }
+    /// Whether an instance serves. Its status may be stale if its agent is disconnected, or has only just returned.
+    pub(super) fn is_known_to_serve(&self, instance: &Instance) -> bool {
+        instance.is_serving()
+            && (self.has_trusted_status)(instance)
+            && !agent_just_returned(self.inputs, instance)
+    }
 
-        // Gather the inputs of the step.
-        let n_free_slots = free_slots(definition, self.service, &counted, scope);
-        // Unlike `counted`, this includes the tasks that are ending or were given up.
-        let n_tasks_in_scope = self
-            .service
-            .instances
-            .values()
-            .filter(|it| scope.contains(it))
-            .count();
-        // An instance on a draining agent may have to stop before its successor starts, which leaves the app one short.
-        // That is allowed only while the app has exactly its number of tasks, so that no other replacement is under
-        // way.
-        let has_exact_count = n_tasks_in_scope == definition.app.instances as usize;
-        let step_inputs = rollout::StepInputs {
-            definition,
-            n_free_slots,
-            has_trusted_status: self.has_trusted_status,
-            agent_just_returned: &|it| agent_just_returned(self.inputs, it),
-            has_exact_count,
-        };
-        let step = rollout::next_step(step_inputs, counted);
-        decision.kills.extend(step.kills);
-
-        // Turn the step into a demand. The planner keeps the resources of ending instances for this many successors.
-        let n_successors = match step.predecessor {
-            // The predecessor's own successor is counted only once the predecessor has stopped.
-            Some(_) => step.n_launches,
-            // This includes the instances that the upgrade strategy does not allow to launch yet.
-            None => step.n_launches.max(n_lacking),
-        };
-        // A predecessor needs a demand even without a launch, so that the planner finds resources for its successor.
-        if n_successors > 0 || step.predecessor.is_some() {
-            decision.demand = Some(Demand {
-                n_lacking: n_successors,
-                inherits_resources_of: scope,
-                predecessor: step.predecessor.map(|it| Arc::clone(&it.task)),
-                ..self.new_demand(definition, step.n_launches, None)
-            });
-        }
-        decision
+    /// Whether an instance does not serve. If its agent has just returned from a partition, that is not known yet: the
+    /// instance may have become healthy in the meantime.
+    pub(super) fn is_known_to_be_down(&self, instance: &Instance) -> bool {
+        !instance.may_serve() && !agent_just_returned(self.inputs, instance)
     }
 }
 

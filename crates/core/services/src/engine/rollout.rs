@@ -1,6 +1,6 @@
 //! The rolling update rule: the next kills and launches of an app, within its upgrade bounds.
 //!
-//! Starting, scaling, upgrading, rolling back, evacuating and replacing failed instances all use the function `next_step`.
+//! Starting, scaling, upgrading, rolling back, evacuating and replacing failed instances all use `roll_out`.
 //!
 //! An app of 3 instances with `minimumHealthCapacity: 1` and room for one more is upgraded like this:
 //!
@@ -16,127 +16,169 @@
 //! This file counts the launches, and lists the instances that should go, in order. `KillSelector` then decides which
 //! of those can go in this step without violating `minimumHealthCapacity`.
 
+use std::sync::Arc;
+
+use super::Demand;
+use super::demand::InstanceScope;
+use super::every_agent::CoverMode;
+use super::free_slots::free_slots;
 use super::kill_order::{keep_groups_even, put_replaced_last, sort_best_first};
 use super::kill_selector::KillSelector;
+use super::reconcile::{AppDecision, Reconciler, n_lacking};
+use super::unreachable::agent_just_returned;
 use crate::{Definition, Instance};
 
 /// The next kills and launches of one app.
 #[derive(Debug)]
-pub(super) struct RolloutStep<'a> {
-    pub(super) kills: Vec<&'a Instance>,
-    pub(super) n_launches: usize,
+struct RolloutStep<'a> {
+    kills: Vec<&'a Instance>,
+    n_launches: usize,
     /// The instance that has to stop before its successor starts. It is stopped once the planner has room for the successor.
-    pub(super) predecessor: Option<&'a Instance>,
+    predecessor: Option<&'a Instance>,
 }
 
-/// The situation of an app before a step.
-#[derive(Clone, Copy)]
-pub(super) struct StepInputs<'r> {
-    /// The version that is rolled out.
-    pub(super) definition: &'r Definition,
-    pub(super) n_free_slots: usize,
-    /// Whether this leader can trust the status of an instance. It cannot while the agent is disconnected.
-    pub(super) has_trusted_status: &'r dyn Fn(&Instance) -> bool,
-    /// Whether the agent of an instance was unreachable until a moment ago.
-    pub(super) agent_just_returned: &'r dyn Fn(&Instance) -> bool,
-    /// Whether the app has exactly as many tasks as it wants instances. Only then may an instance on a draining agent
-    /// be stopped before its successor starts.
-    pub(super) has_exact_count: bool,
-}
+impl<'a> Reconciler<'_, 'a> {
+    /// Takes one step of the rolling update that brings the instances in `scope` to `definition`. The scope is normally
+    /// all instances. While an upgrade is paused, as at a canary, the old and the new version are each rolled out
+    /// separately over their own instances.
+    pub(super) fn roll_out(
+        &self,
+        definition: &Arc<Definition>,
+        active: &[&'a Instance],
+        scope: InstanceScope,
+    ) -> AppDecision<'a> {
+        if definition.app.every_agent {
+            return self.cover_agents(definition, active, CoverMode::FillAndReplace);
+        }
+        let mut counted = self.counted_instances(definition, active);
+        counted.retain(|it| scope.contains(it));
+        let n_lacking = n_lacking(definition, &counted);
+        // An app that allows a single instance kills an unreachable one as soon as its successor runs.
+        let mut decision = AppDecision {
+            kills: self.replaced_single_instances(definition, active),
+            ..AppDecision::default()
+        };
+        // Instances on draining agents need replacements too.
+        let needs_launches = n_lacking > 0 || self.service.counts().on_draining_agents > 0;
+        if needs_launches && let Some(hold) = self.launch_refusal(definition) {
+            // Nothing is killed that could not be replaced.
+            decision.demand = self.demand_if_any(definition, n_lacking, Some(hold));
+            return decision;
+        }
+        let step = self.next_step(definition, counted, scope);
+        decision.demand = self.demand_for_step(definition, &step, n_lacking, scope);
+        decision.kills.extend(step.kills);
+        decision
+    }
 
-/// Decides the next step. `active` are the instances that have not ended, are not being killed, and were not given up
-/// as unreachable.
-pub(super) fn next_step<'a>(
-    inputs: StepInputs<'_>,
-    mut active: Vec<&'a Instance>,
-) -> RolloutStep<'a> {
-    let StepInputs {
-        definition,
-        n_free_slots,
-        has_trusted_status,
-        agent_just_returned,
-        has_exact_count,
-    } = inputs;
-    let app = &definition.app;
-    let wanted = app.instances as usize;
+    /// `counted` are the instances that have not ended, are not being killed, and were not given up as unreachable.
+    fn next_step(
+        &self,
+        definition: &Definition,
+        mut counted: Vec<&'a Instance>,
+        scope: InstanceScope,
+    ) -> RolloutStep<'a> {
+        let n_free_slots = free_slots(definition, self.service, &counted, scope);
+        let mut selector = KillSelector::new(self, definition, &counted);
+        sort_best_first(definition, &mut counted, &|it| {
+            agent_just_returned(self.inputs, it)
+        });
+        let candidates = KillCandidates::new(definition, counted);
+        let n_launches = n_launches_needed(definition, &candidates).min(n_free_slots);
 
-    // Step 1: count the healthy instances. An instance is *serving* according to its last reported status, but counts
-    // as *healthy* only if that status can be relied on.
-    let is_healthy =
-        |it: &Instance| it.is_serving() && has_trusted_status(it) && !agent_just_returned(it);
-    let n_healthy = active.iter().filter(|it| is_healthy(it)).count();
-    let n_active = active.len();
-    let has_untrusted_serving_instance = active
-        .iter()
-        .any(|it| it.is_serving() && !has_trusted_status(it));
+        selector.select_unwanted(candidates.unwanted.into_iter().rev());
+        selector.select_moved(
+            candidates.to_move.into_iter().rev(),
+            candidates.n_current,
+            self.has_exact_count(definition, scope),
+        );
+        RolloutStep {
+            kills: selector.kills,
+            n_launches,
+            predecessor: selector.predecessor,
+        }
+    }
 
-    // Step 2: divide the instances into those that are outdated, must move or stay, and count the launches.
-    sort_best_first(definition, &mut active, agent_just_returned);
-    let (mut current, outdated): (Vec<_>, Vec<_>) = active
-        .into_iter()
-        .partition(|it| it.runs_config_of(definition));
-    let n_current = current.len();
-    // Each current instance either moves or stays. Those on draining agents must move, unless persistent volumes tie
-    // them there.
-    let mut to_move: Vec<_> = current
-        .extract_if(.., |it| {
-            it.is_on_draining_agent && !app.has_persistent_volumes()
+    /// Whether the app has exactly as many tasks as it wants instances, so that no replacement is under way. Tasks that
+    /// are ending or were given up count too.
+    fn has_exact_count(&self, definition: &Definition, scope: InstanceScope) -> bool {
+        let tasks = self.service.instances.values();
+        tasks.filter(|it| scope.contains(it)).count() == definition.app.instances as usize
+    }
+
+    /// The request to the planner. If the app lacks 5 instances and has 2 free slots, it is for 2 launches, and has the
+    /// planner keep the resources of ending instances for 5 successors.
+    fn demand_for_step(
+        &self,
+        definition: &Arc<Definition>,
+        step: &RolloutStep<'_>,
+        n_lacking: usize,
+        scope: InstanceScope,
+    ) -> Option<Demand> {
+        let n_successors = match step.predecessor {
+            // The predecessor's own successor is counted only once the predecessor has stopped.
+            Some(_) => step.n_launches,
+            None => step.n_launches.max(n_lacking),
+        };
+        // A predecessor needs a demand even without a launch, so that the planner finds resources for its successor.
+        if n_successors == 0 && step.predecessor.is_none() {
+            return None;
+        }
+        Some(Demand {
+            n_lacking: n_successors,
+            inherits_resources_of: scope,
+            predecessor: step.predecessor.map(|it| Arc::clone(&it.task)),
+            ..self.new_demand(definition, step.n_launches, None)
         })
-        .collect();
-    let mut staying = current;
-    let n_launches = n_launches_needed(wanted, n_current, &to_move).min(n_free_slots);
-
-    // Step 3: order the candidates for kills. They are taken from the end of each list, so the instances that should go
-    // first are put last.
-    if n_current > wanted && !app.constraints.is_empty() {
-        // The extra instance may be the replacement of one that moves. Under constraints, the instance to kill is the
-        // one whose place (such as its rack) the replacement has taken.
-        put_replaced_last(definition, &staying, &mut to_move);
-    }
-    if staying.len() > wanted {
-        // There are too many instances even without those that move. In this order, the instances that remain are
-        // evenly spread under a GROUP_BY constraint.
-        keep_groups_even(definition, &mut staying);
-    }
-    let surplus = staying.into_iter().skip(wanted);
-
-    // Step 4: choose the kills. While healthy instances are scarce, the selector also spares those that merely *may
-    // serve*. For example, an instance may have become healthy during a partition, which its agent reports only after
-    // its return.
-    let may_serve = |it: &Instance| it.may_serve() || agent_just_returned(it);
-    let mut selector = KillSelector {
-        definition,
-        is_healthy: &is_healthy,
-        may_serve: &may_serve,
-        n_healthy,
-        kills: Vec::new(),
-        predecessor: None,
-    };
-    // Surplus and outdated instances go as long as enough healthy ones remain. From `n_active` the selector knows
-    // whether an instance needs a successor. The flag keeps an app with volumes from giving up a healthy instance in
-    // favour of one that may be dead.
-    let unwanted_worst_first = surplus.chain(outdated).rev();
-    selector.select_unwanted(
-        unwanted_worst_first,
-        n_active,
-        has_untrusted_serving_instance,
-    );
-    // An instance on a draining agent can go once it has a replacement, that is, when `n_current` exceeds `wanted`. If
-    // the app allows no extra instance, it can become the `predecessor` instead.
-    selector.select_moved(to_move.into_iter().rev(), n_current, has_exact_count);
-    RolloutStep {
-        kills: selector.kills,
-        n_launches,
-        predecessor: selector.predecessor,
     }
 }
 
-/// The launches that bring `n_current` instances, which include those `to_move` off draining agents, up to `wanted`.
+/// The instances that should go. Each list ends with the one to kill first.
+struct KillCandidates<'a> {
+    /// The surplus instances, then the outdated ones.
+    unwanted: Vec<&'a Instance>,
+    /// The current instances on draining agents, unless persistent volumes tie them there.
+    to_move: Vec<&'a Instance>,
+    /// The number of all current instances, whether they stay or go.
+    n_current: usize,
+}
+
+impl<'a> KillCandidates<'a> {
+    fn new(definition: &Definition, best_first: Vec<&'a Instance>) -> Self {
+        let app = &definition.app;
+        let wanted = app.instances as usize;
+        let (current, outdated): (Vec<_>, Vec<_>) = best_first
+            .into_iter()
+            .partition(|it| it.runs_config_of(definition));
+        let n_current = current.len();
+        let (mut to_move, mut staying): (Vec<_>, Vec<_>) = current
+            .into_iter()
+            .partition(|it| it.is_on_draining_agent && !app.has_persistent_volumes());
+        if n_current > wanted && !app.constraints.is_empty() {
+            // The extra instance may be the replacement of one that moves. Under constraints, the instance to kill is
+            // the one whose place (such as its rack) the replacement has taken.
+            put_replaced_last(definition, &staying, &mut to_move);
+        }
+        if staying.len() > wanted {
+            // In this order, the instances that remain are evenly spread under a GROUP_BY constraint.
+            keep_groups_even(definition, &mut staying);
+        }
+        let surplus = staying.into_iter().skip(wanted);
+        Self {
+            unwanted: surplus.chain(outdated).collect(),
+            to_move,
+            n_current,
+        }
+    }
+}
+
+/// The launches that bring the current instances up to the app's count, or else move one off a draining agent.
 ///
 /// One instance at a time is moved, by launching its replacement while it still runs. That launch may not preempt jobs,
 /// so it waits for the launches of missing instances, which may.
-fn n_launches_needed(wanted: usize, n_current: usize, to_move: &[&Instance]) -> usize {
-    let moves_one = !to_move.is_empty() && n_current >= wanted;
+fn n_launches_needed(definition: &Definition, candidates: &KillCandidates<'_>) -> usize {
+    let wanted = definition.app.instances as usize;
+    let moves_one = !candidates.to_move.is_empty() && candidates.n_current >= wanted;
     let n_extra = usize::from(moves_one);
-    (wanted + n_extra).saturating_sub(n_current)
+    (wanted + n_extra).saturating_sub(candidates.n_current)
 }
