@@ -17,7 +17,7 @@ pub use self::job::job_id;
 pub(crate) use self::job::task_demand;
 use crate::document::DocumentKey;
 use crate::progress::BeforeDeployPhase;
-use crate::{Catalog, Error, PathId, Service};
+use crate::{Catalog, Definition, Error, PathId, Service};
 
 /// The length at which the cause of a failure is cut. The cause is stored in the app's document, where the request that
 /// defines the app leaves enough space for it.
@@ -89,40 +89,24 @@ fn advance(
     let is_before_restore = |time: ClusterTime| {
         restore::restored_at(state).is_some_and(|restored_at| time <= restored_at)
     };
-    let mut writes = Vec::new();
-    // A success has no phase of its own: it is stored by clearing the phase.
-    const SUCCEEDED: Option<BeforeDeployPhase> = None;
-    let next_phase: Option<BeforeDeployPhase> = match definition.progress.before_deploy.as_ref()? {
+    let change = match definition.progress.before_deploy.as_ref()? {
         BeforeDeployPhase::Failed { .. } => return None,
         BeforeDeployPhase::Started { run, .. } => match jobs.status(&job, run) {
             RunStatus::Unfinished => return None,
-            RunStatus::Succeeded => SUCCEEDED,
-            RunStatus::Failed(cause) => Some(failure(Some(run), &cause)),
+            RunStatus::Succeeded => PhaseChange::success(),
+            RunStatus::Failed(cause) => PhaseChange::failure(Some(run), &cause),
         },
-        BeforeDeployPhase::Due { since } if is_before_restore(*since) => Some(failure(
+        BeforeDeployPhase::Due { since } if is_before_restore(*since) => PhaseChange::failure(
             None,
             "it was due in the restored backup, and may have run since",
-        )),
+        ),
         BeforeDeployPhase::Due { .. } if must_wait() => return None,
-        BeforeDeployPhase::Due { .. } => {
-            let order = JobOrder {
-                body: job::body(definition)?,
-                upstreams: &definition.upstreams,
-                author: definition.author.as_deref(),
-            };
-            Some(match jobs.start(&order) {
-                Ok((run, job_writes)) => {
-                    // The run is created by the same log entry that stores `Started`.
-                    writes = job_writes;
-                    BeforeDeployPhase::Started { run, since: now }
-                }
-                Err(error) => failure(None, &describe_refusal(&error)),
-            })
-        }
+        BeforeDeployPhase::Due { .. } => start_run(definition, jobs, now)?,
     };
+    let mut writes = change.job_writes;
     writes.extend(service.progress_write(
         state,
-        definition.progress.with_before_deploy(next_phase, now),
+        definition.progress.with_before_deploy(change.phase, now),
     ));
     // A request that was planned before this entry would copy the earlier phase into its version. Rewriting the head
     // document, which every request expects to find unchanged, makes such a request fail.
@@ -134,6 +118,58 @@ fn advance(
     Some(writes)
 }
 
+/// The next phase of an app, and the writes that must be in the same log entry.
+struct PhaseChange {
+    phase: Option<BeforeDeployPhase>,
+    job_writes: Vec<DocumentWrite>,
+}
+
+impl PhaseChange {
+    /// A success has no phase of its own: it is stored by clearing the phase.
+    fn success() -> Self {
+        Self {
+            phase: None,
+            job_writes: Vec::new(),
+        }
+    }
+
+    /// The phase `Failed`, with the start of `cause` on one line. `run` is `None` if no run was started.
+    fn failure(run: Option<&String>, cause: &str) -> Self {
+        let cause = cause
+            .char_indices()
+            .take_while(|(offset, _)| *offset < CAUSE_BYTES_MAX)
+            .map(|(_, it)| if it.is_control() { ' ' } else { it })
+            .collect();
+        Self {
+            phase: Some(BeforeDeployPhase::Failed {
+                run: run.cloned(),
+                cause,
+            }),
+            job_writes: Vec::new(),
+        }
+    }
+}
+
+/// The change to `Started`, or to `Failed` if the job is refused. `None` if the app has no `beforeDeploy`.
+fn start_run(
+    definition: &Definition,
+    jobs: &dyn JobRunner,
+    now: ClusterTime,
+) -> Option<PhaseChange> {
+    let order = JobOrder {
+        body: job::body(definition)?,
+        upstreams: &definition.upstreams,
+        author: definition.author.as_deref(),
+    };
+    Some(match jobs.start(&order) {
+        Ok((run, job_writes)) => PhaseChange {
+            phase: Some(BeforeDeployPhase::Started { run, since: now }),
+            job_writes,
+        },
+        Err(error) => PhaseChange::failure(None, &describe_refusal(&error)),
+    })
+}
+
 fn describe_refusal(error: &Error) -> String {
     let Error::Invalid(fields) = error else {
         return format!("its job was refused: {error}");
@@ -143,19 +179,6 @@ fn describe_refusal(error: &Error) -> String {
         .map(|field| format!("{} {}", field.path, field.message))
         .collect();
     format!("its job is invalid: {}", messages.join("; "))
-}
-
-/// The phase `Failed`, with the start of `cause` on one line. `run` is `None` if no run was started.
-fn failure(run: Option<&String>, cause: &str) -> BeforeDeployPhase {
-    let characters = cause
-        .char_indices()
-        .take_while(|(offset, _)| *offset < CAUSE_BYTES_MAX);
-    BeforeDeployPhase::Failed {
-        run: run.cloned(),
-        cause: characters
-            .map(|(_, it)| if it.is_control() { ' ' } else { it })
-            .collect(),
-    }
 }
 
 /// Removes the job of a deleted app, or stops a run that no version waits for. A command that has begun is left to

@@ -5,7 +5,7 @@
 //!
 //! The *identities* of an event are the users and roles of its apps. ACLs decide by them who receives the event.
 
-use std::cell::LazyCell;
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use serde_json::json;
@@ -16,61 +16,84 @@ use crate::{Action, AppChange, Catalog, Definition, Deployment, PathId, RunAs, v
 /// Marathon's event for the start of a step.
 const STEP_STARTED: &str = "deployment_info";
 
+/// A deployment, with what the events about its steps need.
+struct DeploymentSteps<'a> {
+    deployment: &'a Deployment,
+    changes_by_step: Vec<&'a [AppChange]>,
+    /// Computed only when needed, because a deployment that has made no progress has no events.
+    identities: OnceCell<Vec<Option<RunAs>>>,
+}
+
+impl<'a> DeploymentSteps<'a> {
+    fn new(deployment: &'a Deployment) -> Self {
+        let steps = deployment.changes.chunk_by(|a, b| a.step == b.step);
+        Self {
+            deployment,
+            changes_by_step: steps.collect(),
+            identities: OnceCell::new(),
+        }
+    }
+
+    /// Steps are numbered from 0, so this is also the number of the current step.
+    fn n_finished(&self, catalog: &Catalog) -> usize {
+        let current = self.deployment.current_step(catalog);
+        current.unwrap_or(self.changes_by_step.len())
+    }
+
+    fn identities(&self, catalog: &Catalog) -> &[Option<RunAs>] {
+        let apps = self.deployment.changes.iter().map(|it| &it.app);
+        self.identities
+            .get_or_init(|| run_as_of_apps(catalog, apps))
+            .as_slice()
+    }
+}
+
 impl EventCollector<'_> {
     /// Adds the events of a deployment since `before`: its start if it is new, then its finished steps or its end.
     pub(super) fn add_deployment_progress(&mut self, before: &Catalog, deployment: &Deployment) {
         let catalog = self.catalog;
-        let apps = || deployment.changes.iter().map(|it| &it.app);
-        let steps: Vec<_> = deployment
-            .changes
-            .chunk_by(|a, b| a.step == b.step)
-            .collect();
-        // Steps are numbered from 0, so the number of the current step is also the count of finished steps. There is no
-        // current step once all are finished.
-        let n_finished_steps =
-            |catalog: &Catalog| deployment.current_step(catalog).unwrap_or(steps.len());
-        // Computed only when needed, because a deployment that has made no progress has no events.
-        let identities = LazyCell::new(|| run_as_of_apps(catalog, apps()));
-        // Adds one event about a step, or nothing for a step beyond the last one. The collector is a parameter, because
-        // otherwise the closure would keep `self` borrowed between its calls.
-        let add_step_event = |events: &mut Self, kind, step: usize| {
-            if let Some(changes) = steps.get(step) {
-                let plan = view::deployment::plan(deployment);
-                let fields = json!({"currentStep": view::deployment::step(changes), "plan": plan});
-                events.add_for_identities(kind, identities.clone(), fields);
-            }
-        };
-
+        let steps = DeploymentSteps::new(deployment);
         let is_new = !before.deployments.contains_key(&deployment.id);
         if is_new {
             for change in &deployment.changes {
                 self.add_app_change(before, change);
             }
-            self.add_group_changes(deployment, &identities);
-            add_step_event(self, STEP_STARTED, 0);
+            self.add_group_changes(deployment, steps.identities(catalog));
+            self.add_step_event(&steps, STEP_STARTED, 0);
         }
 
-        let n_steps_finished_before = if is_new { 0 } else { n_finished_steps(before) };
+        let n_steps_finished_before = if is_new { 0 } else { steps.n_finished(before) };
         let Some(end) = &deployment.end else {
             // The deployment is still running. Each step that has finished since `before` starts the next one.
-            for step in n_steps_finished_before..n_finished_steps(catalog) {
+            for step in n_steps_finished_before..steps.n_finished(catalog) {
                 self.add_apps_terminated_in_step(deployment, step);
-                add_step_event(self, "deployment_step_success", step);
-                add_step_event(self, STEP_STARTED, step + 1);
+                self.add_step_event(&steps, "deployment_step_success", step);
+                self.add_step_event(&steps, STEP_STARTED, step + 1);
             }
             return;
         };
 
+        let apps = deployment.changes.iter().map(|it| &it.app);
         let mut fields = json!({"id": deployment.id, "plan": view::deployment::plan(deployment)});
         if let Some(reason) = &end.failure {
             let failed_step = n_steps_finished_before;
-            add_step_event(self, "deployment_step_failure", failed_step);
+            self.add_step_event(&steps, "deployment_step_failure", failed_step);
             fields["reason"] = json!(reason);
-            self.add("deployment_failed", apps(), fields);
+            self.add("deployment_failed", apps, fields);
         } else {
             // The leader records the success in a separate write, after it has seen the last step finish. The event for
             // that step therefore came from an earlier comparison.
-            self.add("deployment_success", apps(), fields);
+            self.add("deployment_success", apps, fields);
+        }
+    }
+
+    /// Adds one event about a step, or nothing for a step beyond the last one.
+    fn add_step_event(&mut self, steps: &DeploymentSteps<'_>, kind: &'static str, step: usize) {
+        if let Some(changes) = steps.changes_by_step.get(step) {
+            let plan = view::deployment::plan(steps.deployment);
+            let fields = json!({"currentStep": view::deployment::step(changes), "plan": plan});
+            let identities = steps.identities(self.catalog).to_vec();
+            self.add_for_identities(kind, identities, fields);
         }
     }
 

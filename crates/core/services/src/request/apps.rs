@@ -16,6 +16,167 @@ use crate::{Error, PathId, app};
 /// Names that are API routes below an app, and so cannot be part of an id.
 const RESERVED_NAMES: [&str; 3] = ["restart", "tasks", "versions"];
 
+impl<'a> Draft<'a> {
+    pub(super) fn create_app(&mut self, body: &Value) -> Result<(), Error> {
+        let id = member_id(body, &PathId::root(), &mut BTreeSet::new())?;
+        self.authorize_and_add_to_scope(&id)?;
+        if self.catalog.definition(&id).is_some() {
+            return Err(Error::Conflict(format!(
+                "An app with id [{id}] already exists."
+            )));
+        }
+        self.put_app(&id, &PathId::root(), body, UpdateMode::Replace)
+    }
+
+    pub(super) fn update_app(
+        &mut self,
+        id: &PathId,
+        body: &Value,
+        update: UpdateMode,
+    ) -> Result<(), Error> {
+        // An id in the body is ignored, as in Marathon's `AppsResource.replace`.
+        self.put_app(id, &PathId::root(), body, update)
+    }
+
+    pub(super) fn update_apps(&mut self, body: &Value, update: UpdateMode) -> Result<(), Error> {
+        let bodies = body
+            .as_array()
+            .ok_or_else(|| Error::malformed("/", "expected a list of apps"))?;
+        let mut defined_ids = BTreeSet::new();
+        for (n, body) in bodies.iter().enumerate() {
+            member_id(body, &PathId::root(), &mut defined_ids)
+                .and_then(|id| self.put_app(&id, &PathId::root(), body, update))
+                .map_err(|error| error.with_path_prefix(&format!("/({n})")))?;
+        }
+        Ok(())
+    }
+
+    /// Creates, updates or rolls back one app. Paths in `body` are relative to `group`.
+    ///
+    /// A body that names only a version is a rollback to that version. Any other body is parsed into a new version of
+    /// the app, and `update` decides whether omitted fields keep their stored values.
+    pub(super) fn put_app(
+        &mut self,
+        id: &PathId,
+        group: &PathId,
+        body: &Value,
+        update: UpdateMode,
+    ) -> Result<(), Error> {
+        refuse_reserved_names(id)?;
+        // Authorize before parsing: an error may quote the existing definition.
+        self.authorize_and_add_to_scope(id)?;
+        let fields = regency_workload::json::object(body)?;
+        if let Some(version) = rollback_version(&fields) {
+            let version = deserialize_with_path(version)
+                .map_err(|error| error.with_path_prefix("/version"))?;
+            return self.return_to_version(self.catalog.app_version(
+                id,
+                version,
+                self.context.rights,
+            )?);
+        }
+
+        let base = self.base_app(id, update)?;
+        let enforced = self.enforced_role(id);
+        let defaults = Defaults {
+            role: enforced.as_deref().unwrap_or(self.context.defaults.role),
+            ..self.context.defaults
+        };
+        self.note_given_fields(id, &fields, base);
+        // Marathon's clients do not know the fields that Regency adds to an app. If the body omits them, they are
+        // copied from the stored app; otherwise each update from such a client would remove them.
+        let body =
+            &app::with_non_marathon_fields(body, self.catalog.definition(id).map(|it| &it.app));
+        let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
+        refuse_ignored_count(&app, base, &fields)?;
+
+        // After a restore from a backup, the stored definition may be outdated. The user confirms the app by sending
+        // its complete definition; a partial update does not count, since it would keep outdated fields. To find out
+        // whether the body is complete, it is parsed again without `base`, and the two results are compared.
+        let is_complete_definition = || {
+            let mut patterns = PatternBudget::default();
+            app::read(id, group, body, None, defaults, &mut patterns)
+                .is_ok_and(|from_body_alone| self.equals_merged_app(from_body_alone, &app))
+        };
+        if self.is_in_doubt_after_restore(id) && (base.is_none() || is_complete_definition()) {
+            self.apps_confirmed_after_restore.insert(id.clone());
+        }
+
+        let is_new_app = self.catalog.definition(id).is_none();
+        if is_new_app {
+            // A new app inside another principal's group must not keep that principal from changing the group.
+            self.check_foreign_groups(&app)?;
+        }
+        let forced_config = None;
+        self.add_version(app, forced_config)
+    }
+
+    /// The stored app that supplies the fields which a body leaves out; `None` if they get their defaults.
+    fn base_app(&self, id: &PathId, update: UpdateMode) -> Result<Option<&'a App>, Error> {
+        let stored = self.catalog.definition(id).map(|it| &it.app);
+        match update {
+            UpdateMode::Replace => Ok(None),
+            UpdateMode::Patch if stored.is_none() => {
+                Err(self.catalog.unknown_app(id, self.context.rights))
+            }
+            UpdateMode::Merge | UpdateMode::Patch => Ok(stored),
+        }
+    }
+
+    /// Whether the cluster was restored from a backup whose definition of the app may be outdated, or which lacks the
+    /// app although agents run its instances.
+    fn is_in_doubt_after_restore(&self, id: &PathId) -> bool {
+        let service = self.catalog.service(id);
+        service.is_some_and(|it| it.is_under_restore_review() || it.orphans().next().is_some())
+    }
+
+    /// Whether a request's body gives the same app on its own as when it is merged with the stored definition.
+    fn equals_merged_app(&self, mut from_body_alone: App, merged: &App) -> bool {
+        // An app that runs on every agent ignores its count.
+        if from_body_alone.every_agent {
+            from_body_alone.instances = merged.instances;
+        }
+        self.with_service_ports(from_body_alone) == self.with_service_ports(merged.clone())
+    }
+
+    /// Records whether the request sends three fields that have an effect even if their value is unchanged.
+    ///
+    /// An app declares its routes in `labels`. Sending that field may make this caller their author, and the rights of
+    /// the author decide which routes are published. Sending `dependencies` resumes a halted wait for those
+    /// dependencies. A request without a `base` replaces the whole app, so it counts as sending both fields.
+    ///
+    /// Sending `beforeDeploy` retries that command if it has failed. The body must name this field, because it is not
+    /// one of Marathon's, and so even a replacement keeps its stored value.
+    fn note_given_fields(&mut self, id: &PathId, fields: &Map<String, Value>, base: Option<&App>) {
+        if base.is_none() || fields.contains_key("labels") {
+            self.apps_with_given_labels.insert(id.clone());
+        }
+        if base.is_none() || fields.contains_key("dependencies") {
+            self.apps_with_given_dependencies.insert(id.clone());
+        }
+        if fields.contains_key("beforeDeploy") {
+            self.apps_with_given_before_deploy.insert(id.clone());
+        }
+    }
+
+    pub(super) fn restart_app(&mut self, id: &PathId) -> Result<(), Error> {
+        let (service, definition) = self.catalog.app(id, self.context.rights)?;
+        if let Some(reason) = service.hold_reason() {
+            return Err(Error::Conflict(format!(
+                "{id} is not restarted while it is {reason}"
+            )));
+        }
+        if definition.progress.is_at_gate() {
+            return Err(Error::Conflict(format!(
+                "{id} is not restarted while its upgrade is at a gate, which keeps the old instances; finish the upgrade, roll it back, or kill single instances"
+            )));
+        }
+        // A new configuration makes all present instances outdated.
+        let forced_config = Some(self.deployment.version);
+        self.add_version(definition.app.clone(), forced_config)
+    }
+}
+
 /// The id in a body, which may be relative to `group`.
 pub(super) fn id_in(body: &Value, group: &PathId) -> Result<Option<PathId>, Error> {
     if !body.is_object() {
@@ -96,160 +257,4 @@ fn rollback_version(fields: &Map<String, Value>) -> Option<&Value> {
         .keys()
         .all(|key| key == "version" || key == "id")
         .then_some(version)
-}
-
-impl Draft<'_> {
-    pub(super) fn create_app(&mut self, body: &Value) -> Result<(), Error> {
-        let id = member_id(body, &PathId::root(), &mut BTreeSet::new())?;
-        self.authorize_and_add_to_scope(&id)?;
-        if self.catalog.definition(&id).is_some() {
-            return Err(Error::Conflict(format!(
-                "An app with id [{id}] already exists."
-            )));
-        }
-        self.put_app(&id, &PathId::root(), body, UpdateMode::Replace)
-    }
-
-    pub(super) fn update_app(
-        &mut self,
-        id: &PathId,
-        body: &Value,
-        update: UpdateMode,
-    ) -> Result<(), Error> {
-        // An id in the body is ignored, as in Marathon's `AppsResource.replace`.
-        self.put_app(id, &PathId::root(), body, update)
-    }
-
-    pub(super) fn update_apps(&mut self, body: &Value, update: UpdateMode) -> Result<(), Error> {
-        let bodies = body
-            .as_array()
-            .ok_or_else(|| Error::malformed("/", "expected a list of apps"))?;
-        let mut defined_ids = BTreeSet::new();
-        for (n, body) in bodies.iter().enumerate() {
-            member_id(body, &PathId::root(), &mut defined_ids)
-                .and_then(|id| self.put_app(&id, &PathId::root(), body, update))
-                .map_err(|error| error.with_path_prefix(&format!("/({n})")))?;
-        }
-        Ok(())
-    }
-
-    /// Creates, updates or rolls back one app. Paths in `body` are relative to `group`.
-    ///
-    /// A body that names only a version is a rollback to that version. Any other body is parsed into a new version of
-    /// the app, and `update` decides whether omitted fields keep their stored values.
-    pub(super) fn put_app(
-        &mut self,
-        id: &PathId,
-        group: &PathId,
-        body: &Value,
-        update: UpdateMode,
-    ) -> Result<(), Error> {
-        refuse_reserved_names(id)?;
-        // Authorize before parsing: an error may quote the existing definition.
-        self.authorize_and_add_to_scope(id)?;
-        let fields = regency_workload::json::object(body)?;
-        if let Some(version) = rollback_version(&fields) {
-            let version = deserialize_with_path(version)
-                .map_err(|error| error.with_path_prefix("/version"))?;
-            return self.return_to_version(self.catalog.app_version(
-                id,
-                version,
-                self.context.rights,
-            )?);
-        }
-
-        // The app that supplies the fields which the body leaves out.
-        let base = match (update, self.catalog.definition(id)) {
-            (UpdateMode::Patch, None) => {
-                return Err(self.catalog.unknown_app(id, self.context.rights));
-            }
-            (UpdateMode::Replace, _) | (UpdateMode::Merge, None) => None,
-            (UpdateMode::Merge | UpdateMode::Patch, Some(before)) => Some(&before.app),
-        };
-        let enforced = self.enforced_role(id);
-        let defaults = Defaults {
-            role: enforced.as_deref().unwrap_or(self.context.defaults.role),
-            ..self.context.defaults
-        };
-        self.note_given_fields(id, &fields, base);
-        // Marathon's clients do not know the fields that Regency adds to an app. If the body omits them, they are
-        // copied from the stored app; otherwise each update from such a client would remove them.
-        let body =
-            &app::with_non_marathon_fields(body, self.catalog.definition(id).map(|it| &it.app));
-        let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
-        refuse_ignored_count(&app, base, &fields)?;
-
-        // After a restore from a backup, the stored definition may be outdated. The user confirms the app by sending
-        // its complete definition; a partial update does not count, since it would keep outdated fields. To find out
-        // whether the body is complete, it is parsed again without `base`, and the two results are compared.
-        let is_complete_definition = || {
-            let mut patterns = PatternBudget::default();
-            app::read(id, group, body, None, defaults, &mut patterns)
-                .is_ok_and(|from_body_alone| self.equals_merged_app(from_body_alone, &app))
-        };
-        if self.is_in_doubt_after_restore(id) && (base.is_none() || is_complete_definition()) {
-            self.apps_confirmed_after_restore.insert(id.clone());
-        }
-
-        let is_new_app = self.catalog.definition(id).is_none();
-        if is_new_app {
-            // A new app inside another principal's group must not keep that principal from changing the group.
-            self.check_foreign_groups(&app)?;
-        }
-        let forced_config = None;
-        self.add_version(app, forced_config)
-    }
-
-    /// Whether the cluster was restored from a backup whose definition of the app may be outdated, or which lacks the
-    /// app although agents run its instances.
-    fn is_in_doubt_after_restore(&self, id: &PathId) -> bool {
-        let service = self.catalog.service(id);
-        service.is_some_and(|it| it.is_under_restore_review() || it.orphans().next().is_some())
-    }
-
-    /// Whether a request's body gives the same app on its own as when it is merged with the stored definition.
-    fn equals_merged_app(&self, mut from_body_alone: App, merged: &App) -> bool {
-        // An app that runs on every agent ignores its count.
-        if from_body_alone.every_agent {
-            from_body_alone.instances = merged.instances;
-        }
-        self.with_service_ports(from_body_alone) == self.with_service_ports(merged.clone())
-    }
-
-    /// Records whether the request sends three fields that have an effect even if their value is unchanged.
-    ///
-    /// An app declares its routes in `labels`. Sending that field may make this caller their author, and the rights of
-    /// the author decide which routes are published. Sending `dependencies` resumes a halted wait for those
-    /// dependencies. A request without a `base` replaces the whole app, so it counts as sending both fields.
-    ///
-    /// Sending `beforeDeploy` retries that command if it has failed. The body must name this field, because it is not
-    /// one of Marathon's, and so even a replacement keeps its stored value.
-    fn note_given_fields(&mut self, id: &PathId, fields: &Map<String, Value>, base: Option<&App>) {
-        if base.is_none() || fields.contains_key("labels") {
-            self.apps_with_given_labels.insert(id.clone());
-        }
-        if base.is_none() || fields.contains_key("dependencies") {
-            self.apps_with_given_dependencies.insert(id.clone());
-        }
-        if fields.contains_key("beforeDeploy") {
-            self.apps_with_given_before_deploy.insert(id.clone());
-        }
-    }
-
-    pub(super) fn restart_app(&mut self, id: &PathId) -> Result<(), Error> {
-        let (service, definition) = self.catalog.app(id, self.context.rights)?;
-        if let Some(reason) = service.hold_reason() {
-            return Err(Error::Conflict(format!(
-                "{id} is not restarted while it is {reason}"
-            )));
-        }
-        if definition.progress.is_at_gate() {
-            return Err(Error::Conflict(format!(
-                "{id} is not restarted while its upgrade is at a gate, which keeps the old instances; finish the upgrade, roll it back, or kill single instances"
-            )));
-        }
-        // A new configuration makes all present instances outdated.
-        let forced_config = Some(self.deployment.version);
-        self.add_version(definition.app.clone(), forced_config)
-    }
 }

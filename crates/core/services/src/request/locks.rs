@@ -12,12 +12,13 @@
 //! command or its canary.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use regency_api::short_id;
 
 use super::Draft;
 use super::lock_state::LockState;
-use crate::{AppChange, Catalog, Deployment, Error, PathId, Version};
+use crate::{AppChange, Catalog, Deployment, Error, Version};
 
 /// What a request does about a running deployment that locks one of its apps.
 enum LockAction {
@@ -29,18 +30,9 @@ enum LockAction {
     SupersedeUnlessSpared,
 }
 
-impl Draft<'_> {
+impl<'a> Draft<'a> {
     /// Supersedes the deployments that lock the request's apps, takes the apps over, or fails with `Error::Locked`.
     pub(super) fn take_locks(&mut self) -> Result<(), Error> {
-        let catalog = self.catalog;
-        // A request that cancels or rolls back a deployment has already abandoned it, so that lock is ignored.
-        let ids: BTreeSet<&String> = self
-            .apps
-            .keys()
-            .filter_map(|id| catalog.services.get(id)?.deployment.as_ref())
-            .filter(|id| !self.abandoned_deployments.contains_key(id.as_str()))
-            .collect();
-        let running = ids.into_iter().filter_map(|id| catalog.deployments.get(id));
         let reason = format!(
             "superseded by deployment {}",
             short_id::deployment(&self.deployment.id)
@@ -48,7 +40,7 @@ impl Draft<'_> {
         let spared_ids = self.deployments_that_survive_force();
         let mut blocking_ids = Vec::new();
         let mut predecessors = Vec::new();
-        for deployment in running {
+        for deployment in self.locking_deployments() {
             match self.action_on_lock(deployment) {
                 LockAction::Refuse => blocking_ids.push(deployment.id.clone()),
                 LockAction::TakeOver => predecessors.push(Deployment::clone(deployment)),
@@ -70,8 +62,20 @@ impl Draft<'_> {
         self.check_write_count()
     }
 
-    /// Chooses the action from the state of one deployment's lock. Whether the deployment is spared also depends on its
-    /// predecessors, so `take_locks` determines that once for all deployments.
+    /// The deployments that lock an app which the request changes, except one that it cancels or rolls back.
+    fn locking_deployments(&self) -> Vec<&'a Deployment> {
+        let catalog = self.catalog;
+        let ids: BTreeSet<&String> = self
+            .apps
+            .keys()
+            .filter_map(|id| catalog.services.get(id)?.deployment.as_ref())
+            .filter(|id| !self.abandoned_deployments.contains_key(id.as_str()))
+            .collect();
+        let deployments = ids.into_iter().filter_map(|id| catalog.deployments.get(id));
+        deployments.map(Arc::as_ref).collect()
+    }
+
+    /// Chooses the action from the state of one deployment's lock.
     fn action_on_lock(&self, deployment: &Deployment) -> LockAction {
         let is_auto_rollback = self.auto_rollback_reason.is_some();
         match self.lock_of(deployment) {
@@ -89,55 +93,6 @@ impl Draft<'_> {
             }
             LockState::AtGate { .. } => LockAction::SupersedeUnlessSpared,
         }
-    }
-
-    /// The ids of the deployments that `force` must not end.
-    ///
-    /// Suppose that a file defines `db` and `web`, and `web` waits for `db`, which fails to start. The user corrects
-    /// `db` and applies the file again with `force`. That request names `web` without changing it, so if the first
-    /// deployment ended, `web` would start without waiting for `db`.
-    ///
-    /// The successors of such a deployment are included, since it would fail with them.
-    fn deployments_that_survive_force(&self) -> BTreeSet<String> {
-        let catalog = self.catalog;
-        let mut ids = BTreeSet::new();
-        // Only a forced change spares deployments. A rollback is meant to end the deployment that it undoes.
-        if !self.context.force || self.is_rollback || self.auto_rollback_reason.is_some() {
-            return ids;
-        }
-        // True for `web` in the example. `scope` has all apps that the request names, `apps` only those that it
-        // changes.
-        let is_named_unchanged =
-            |app: &PathId| self.deployment.scope.contains(app) && !self.apps.contains_key(app);
-        let has_waiting_app = |deployment: &Deployment| {
-            deployment
-                .waiting_apps(catalog)
-                .into_keys()
-                .any(is_named_unchanged)
-        };
-        // Once the corrected `db` serves, `web` no longer waits, but may still be starting. A second correction of `db`
-        // must not fail the first deployment either. That deployment is recognized by two facts: it has a successor,
-        // because the first correction took `db` over, and it still locks `web`.
-        let was_corrected = |deployment: &Deployment| {
-            let has_successor = deployment.successors().next().is_some();
-            let mut still_locked = deployment.own_changes();
-            has_successor && still_locked.any(|change| is_named_unchanged(&change.app))
-        };
-        let mut unvisited: Vec<&Deployment> = catalog
-            .running_deployments()
-            // Deployments stored by earlier releases of Regency are left out. They deploy their apps in fixed batches,
-            // so an app may be waiting there for one that it does not depend on.
-            .filter(|it| it.apps_await_only_own_dependencies)
-            .filter(|it| has_waiting_app(it) || was_corrected(it))
-            .collect();
-        // Collect these deployments, their successors, the successors of those, and so on.
-        while let Some(deployment) = unvisited.pop() {
-            if ids.insert(deployment.id.clone()) {
-                let successors = deployment.successors();
-                unvisited.extend(successors.filter_map(|id| Some(&**catalog.deployments.get(id)?)));
-            }
-        }
-        ids
     }
 
     /// Links the predecessors' changes of the same apps to this deployment, which inherits their rollback targets.

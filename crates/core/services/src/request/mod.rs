@@ -27,6 +27,7 @@ mod retry;
 mod rollback;
 mod seal;
 mod size_limits;
+mod spared_deployments;
 mod upstreams;
 
 use regency_state::DocumentWrite;

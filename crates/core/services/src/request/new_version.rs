@@ -22,89 +22,72 @@ use crate::app::App;
 use crate::progress::NewVersion;
 use crate::{Definition, Error, PathId, Service, Version};
 
-/// Whether `app` equals the app that is stored for `definition`.
-fn has_stored_app(definition: &Arc<Definition>, app: &App) -> bool {
-    if app.every_agent {
-        // In the catalog, `instances` of such an app is the number of agents, but the stored value is always 1.
-        definition.with_instances(1).app == *app
-    } else {
-        definition.app == *app
-    }
-}
-
 impl Draft<'_> {
     /// Makes `app` the newest definition, unless nothing would change. If `config` is given, the instances of all other
     /// configurations are replaced. Otherwise `choose_config` decides.
-    ///
-    /// The comparison with the stored version comes late, because it needs the values that the earlier steps fill in.
     pub(super) fn add_version(
         &mut self,
         mut app: App,
         config: Option<Version>,
     ) -> Result<(), Error> {
-        // Step 1: check the app, and fill in its instance count and service ports.
+        self.check_and_complete(&mut app)?;
+        let id = app.id.clone();
+        let mut definition = self.new_definition(app, config);
+        let is_confirmed = self.apps_confirmed_after_restore.contains(&id);
+        if let Some(stored) = self.catalog.definition(&id) {
+            self.check_volumes(&stored.app, &definition.app)?;
+            // An unchanged app is stored again for another author, because launches are checked against the rights
+            // of the author. A confirmation after a restore is also recorded as a new version.
+            let has_same_author = stored.author == self.deployment.author;
+            if is_unchanged(stored, &definition) && has_same_author && !is_confirmed {
+                return Ok(());
+            }
+        }
+        // All apps of a request must fit in one log entry, so their sizes are summed and checked.
+        self.add_app_bytes(&definition.app)?;
+        self.continue_history(&mut definition);
+        if is_confirmed {
+            definition.confirmed_after_restore = Some(definition.version);
+        }
+        self.apps.insert(id, Some(definition));
+        self.check_write_count()
+    }
+
+    /// Authorizes and checks an app, and fills in its instance count and service ports.
+    fn check_and_complete(&mut self, app: &mut App) -> Result<(), Error> {
+        let catalog = self.catalog;
         self.authorize_and_add_to_scope(&app.id)?;
         if app.every_agent {
             // The stored count is a placeholder, which the catalog replaces by the number of agents.
             app.instances = 1;
         }
-        let catalog = self.catalog;
-        let version = self.deployment.version;
-        let stored = catalog.definition(&app.id);
-        self.authorize_definition(&app)?;
-        check_feature_level(&app, catalog.feature_level)?;
-        self.keep_autoscaled_count(&mut app)?;
-        app.assign_service_ports(&self.former_service_ports(&app.id), &mut self.service_ports)?;
-        // The service holds everything that exists under this id. It may have orphans even if no definition is stored.
-        let service = catalog.services.get(&app.id);
-        if let Some(service) = service {
-            // The app is refused if it does not match the user, role and volumes of the orphans that it would take
-            // over.
-            check_takeover(service, &app, catalog.feature_level)?;
+        self.authorize_definition(app)?;
+        check_feature_level(app, catalog.feature_level)?;
+        self.keep_autoscaled_count(app)?;
+        let former_ports = self.former_service_ports(&app.id);
+        app.assign_service_ports(&former_ports, &mut self.service_ports)?;
+        if let Some(service) = catalog.services.get(&app.id) {
+            // The app must match the user, role and volumes of the orphans that it would take over.
+            check_takeover(service, app, catalog.feature_level)?;
         }
+        Ok(())
+    }
 
-        // Step 2: compute the values that are stored beside the app.
-        let is_confirmed = self.apps_confirmed_after_restore.contains(&app.id);
+    /// Claims the app's host names and routes, and returns its definition, numbered as if it were the first.
+    fn new_definition(&mut self, app: App, config: Option<Version>) -> Definition {
+        let version = self.deployment.version;
         let config = config.unwrap_or_else(|| self.choose_config(&app));
-        // The host names, routes and VIPs that the app may publish.
         let names = self.grant_names(&app, config);
-        let progress_inputs = NewVersion {
+        let new_version = NewVersion {
             app: &app,
             version,
             config,
-            // A request that states these fields explicitly retries a failed `beforeDeploy` command, or resumes a wait
-            // for dependencies that was halted.
             gives_before_deploy: self.apps_with_given_before_deploy.contains(&app.id),
             gives_dependencies: self.apps_with_given_dependencies.contains(&app.id),
             now: self.context.now,
         };
-        // The progress records what the rollout has yet to pass: dependencies, `beforeDeploy` and canaries.
-        let progress = progress_inputs.progress(catalog);
-
-        // Step 3: compare with the stored version, and stop if no new version is needed.
-        if let Some(stored) = stored {
-            self.check_volumes(&stored.app, &app)?;
-            // A retry alters the progress, and so counts as a change even if the app is the same.
-            let has_same_progress = stored.progress.before_deploy == progress.before_deploy
-                && stored.progress.halt_reason == progress.halt_reason;
-            // `None` means the same as the default grant, which withholds no name.
-            let has_same_names =
-                || stored.names.clone().unwrap_or_default() == names.clone().unwrap_or_default();
-            let is_unchanged = has_stored_app(stored, &app)
-                && has_same_progress
-                && stored.config == config
-                && has_same_names();
-            // An unchanged app is stored again for another author, because launches are checked against the rights
-            // of the author. A confirmation after a restore is also recorded as a new version.
-            if is_unchanged && stored.author == self.deployment.author && !is_confirmed {
-                return Ok(());
-            }
-        }
-        // All apps of a request must fit in one log entry, so their sizes are summed and checked.
-        self.add_app_bytes(&app)?;
-
-        // Step 4: build the definition as for a new app. If a version is already stored, continue its history.
-        let mut definition = Definition {
+        let progress = new_version.progress(self.catalog);
+        Definition {
             app,
             version,
             config,
@@ -114,21 +97,19 @@ impl Draft<'_> {
             number: Some(1),
             rollback_reason: self.auto_rollback_reason.map(str::to_owned),
             ..Definition::default()
-        };
-        if let Some(service) = service
-            && let Some(stored) = stored
+        }
+    }
+
+    /// Makes `definition` the successor of the app's stored version, if there is one.
+    fn continue_history(&self, definition: &mut Definition) {
+        if let Some(service) = self.catalog.service(&definition.app.id)
+            && let Some(stored) = service.definition()
         {
             definition.created = stored.created;
             definition.number = Some(service.version_number(stored.version).unwrap_or(0) + 1);
             definition.previous_outcome = self.final_outcome(service, stored.version);
             definition.confirmed_after_restore = stored.confirmed_after_restore;
         }
-        if is_confirmed {
-            definition.confirmed_after_restore = Some(version);
-        }
-        self.apps
-            .insert(definition.app.id.clone(), Some(definition));
-        self.check_write_count()
     }
 
     /// Refuses a change of the persistent volumes. The exception is a restored app that was created again after the backup:
@@ -222,5 +203,25 @@ impl Draft<'_> {
         app.assign_service_ports(&before, &mut self.service_ports.clone())
             .ok()?;
         Some(app)
+    }
+}
+
+/// Whether `new` only repeats `stored`. Retrying a failed `beforeDeploy` command, or resuming a halted wait for
+/// dependencies, alters the progress, and so is a change even if the app is the same.
+fn is_unchanged(stored: &Arc<Definition>, new: &Definition) -> bool {
+    has_stored_app(stored, &new.app)
+        && stored.progress.before_deploy == new.progress.before_deploy
+        && stored.progress.halt_reason == new.progress.halt_reason
+        && stored.config == new.config
+        && stored.names.clone().unwrap_or_default() == new.names.clone().unwrap_or_default()
+}
+
+/// Whether `app` equals the app that is stored for `definition`.
+fn has_stored_app(definition: &Arc<Definition>, app: &App) -> bool {
+    if app.every_agent {
+        // In the catalog, `instances` of such an app is the number of agents, but the stored value is always 1.
+        definition.with_instances(1).app == *app
+    } else {
+        definition.app == *app
     }
 }
