@@ -32,69 +32,70 @@ const ENTRY_ADVICE: &str = "split the request, or raise --max-proposal-bytes on 
 impl Draft<'_> {
     /// Checks the size of each document, then that of the entry, then that of the store.
     pub(super) fn check_size(&self, writes: &[DocumentWrite]) -> Result<(), Error> {
-        let too_large = |what: &str, bytes: usize, max: usize, advice: &str| {
-            let message = format!("{what} takes {bytes} bytes; the limit is {max}; {advice}");
-            Err(Error::invalid("/", message))
-        };
-        let limits = self.limits();
         for write in writes {
-            let Some((max, advice)) = self.document_limit_and_advice(write) else {
-                continue;
-            };
-            let usable_bytes = max - RESERVED_BYTES;
-            if document::size(write) > usable_bytes {
-                return too_large(&write.key, document::size(write), usable_bytes, advice);
-            }
+            self.check_document_size(write)?;
         }
         let bytes: usize = writes.iter().map(document::size).sum();
-        let overhead = ENTRY_OVERHEAD_BYTES + writes.len() * WRITE_OVERHEAD_BYTES;
-        // Two limits apply to the entry. The replicated state limits the sum of its documents, and this master limits
-        // the size of a whole proposal, which includes the overhead.
-        let entry_max = limits
-            .entry_bytes
-            .min(self.context.entry_bytes_max.saturating_sub(overhead));
-        if bytes > entry_max {
-            let advice = self.advice(ENTRY_ADVICE);
-            return too_large("the change", bytes, entry_max, advice);
-        }
+        self.check_entry_size(writes.len(), bytes)?;
         self.check_store_capacity(StoreSize::new(writes.len(), bytes))
     }
 
-    /// Returns the size limit of a written document, from which the caller subtracts `RESERVED_BYTES`, and the advice
-    /// for a user who exceeds it.
-    ///
-    /// Returns `None` for a write that may use those reserved bytes. Such a write is not checked here, because it would
-    /// otherwise be refused for using the space that an earlier request left free for it.
-    fn document_limit_and_advice(&self, write: &DocumentWrite) -> Option<(usize, &'static str)> {
-        let is_rewrite = write.expected_version.is_some();
-        // `self.apps` has the new definition of each changed app, which is `None` if the app is deleted.
-        let is_deleted = |id: &PathId| matches!(self.apps.get(id), Some(None));
-        // The order matters: the arms above `is_rewrite` apply to both new and rewritten documents, and the arms below
-        // it only to new ones.
-        match DocumentKey::parse(&write.key) {
-            // This request ends an earlier deployment, and records that end in the reserved bytes.
-            Some(DocumentKey::Deployment(id))
-                if self.abandoned_deployments.contains_key(id.as_str()) =>
-            {
-                None
-            }
+    fn check_document_size(&self, write: &DocumentWrite) -> Result<(), Error> {
+        if self.may_use_reserved_bytes(write) {
+            return Ok(());
+        }
+        let (max, advice) = match DocumentKey::parse(&write.key) {
             // A deployment grows with the number of apps that it changes.
-            Some(DocumentKey::Deployment(_)) => Some((
+            Some(DocumentKey::Deployment(_)) => (
                 self.limits().document_bytes,
                 self.advice("split the request"),
-            )),
+            ),
             // The deletion of an app grows with the number of its instances that have volumes.
-            Some(DocumentKey::App(id, _)) if is_deleted(&id) => Some((
+            Some(DocumentKey::App(id, _)) if self.is_app_deleted(&id) => (
                 self.limits().document_bytes,
                 "wipe some of its instances first",
-            )),
-            // A rewrite, such as that for the progress of a rollout, may use the `RESERVED_BYTES`.
-            _ if is_rewrite => None,
-            // This new version inherits the progress of a rollout, which may already use the reserved bytes.
-            Some(DocumentKey::App(id, _)) if self.continues_rollout(&id) => None,
-            // Any other new document, such as a version of an app, has the same limit at all feature levels.
-            _ => Some((DocumentLimits::FIRST.document_bytes, "make it smaller")),
+            ),
+            // Any other document, such as a version of an app, has the same limit at all feature levels.
+            _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),
+        };
+        check_bytes(
+            &write.key,
+            document::size(write),
+            max - RESERVED_BYTES,
+            advice,
+        )
+    }
+
+    /// Whether a write may hold the end of a deployment or the progress of a rollout. It must not be refused for using
+    /// the space that an earlier request left free for that.
+    fn may_use_reserved_bytes(&self, write: &DocumentWrite) -> bool {
+        let is_rewrite = write.expected_version.is_some();
+        match DocumentKey::parse(&write.key) {
+            Some(DocumentKey::Deployment(id)) => {
+                self.abandoned_deployments.contains_key(id.as_str())
+            }
+            Some(DocumentKey::App(id, _)) => {
+                !self.is_app_deleted(&id) && (is_rewrite || self.continues_rollout(&id))
+            }
+            _ => is_rewrite,
         }
+    }
+
+    fn is_app_deleted(&self, id: &PathId) -> bool {
+        self.apps
+            .get(id)
+            .is_some_and(|new_definition| new_definition.is_none())
+    }
+
+    fn check_entry_size(&self, n_writes: usize, bytes: usize) -> Result<(), Error> {
+        let overhead = ENTRY_OVERHEAD_BYTES + n_writes * WRITE_OVERHEAD_BYTES;
+        // Two limits apply to the entry. The replicated state limits the sum of its documents, and this master limits
+        // the size of a whole proposal, which includes the overhead.
+        let entry_max = self
+            .limits()
+            .entry_bytes
+            .min(self.context.entry_bytes_max.saturating_sub(overhead));
+        check_bytes("the change", bytes, entry_max, self.advice(ENTRY_ADVICE))
     }
 
     /// Checks that the document store can grow by `growth`.
@@ -188,4 +189,12 @@ impl Draft<'_> {
             otherwise
         }
     }
+}
+
+fn check_bytes(what: &str, bytes: usize, max: usize, advice: &str) -> Result<(), Error> {
+    if bytes <= max {
+        return Ok(());
+    }
+    let message = format!("{what} takes {bytes} bytes; the limit is {max}; {advice}");
+    Err(Error::invalid("/", message))
 }

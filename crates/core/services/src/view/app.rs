@@ -199,29 +199,10 @@ pub(super) fn readiness(service: &Service) -> Vec<ReadinessResult<'_>> {
 /// Marathon's `taskStats`: the counts and ages of an app's instances, in four overlapping groups.
 fn stats(service: &Service, newest: &Definition, now: WallTime) -> Value {
     let mut json = json!({});
-    // Writes the statistics of the instances that `belongs` selects to `json[name]`. An empty group is left out.
     let mut add_group = |name: &str, belongs: &dyn Fn(&Instance) -> bool| {
-        let members = || service.instances().filter(|it| belongs(it));
-        if members().next().is_none() {
-            return;
-        }
-        let Counts {
-            staged,
-            running,
-            healthy,
-            unhealthy,
-            ..
-        } = Counts::from_instances(members(), None);
-        let stats = &mut json[name]["stats"];
-        stats["counts"] = json!({"staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy});
-        let started = members().filter_map(|it| it.time_of_state(TaskState::Running));
-        let mut ages: Vec<f64> = started
-            .map(|at| now.0.saturating_sub(at.0) as f64 / 1000.0)
-            .collect();
-        ages.sort_by(f64::total_cmp);
-        if let Some(median) = ages.get(ages.len() / 2) {
-            let average = ages.iter().sum::<f64>() / ages.len() as f64;
-            stats["lifeTime"] = json!({"averageSeconds": average, "medianSeconds": median});
+        let members: Vec<_> = service.instances().filter(|it| belongs(it)).collect();
+        if !members.is_empty() {
+            json[name]["stats"] = group_stats(&members, now);
         }
     };
     add_group("totalSummary", &|_| true);
@@ -231,4 +212,29 @@ fn stats(service: &Service, newest: &Definition, now: WallTime) -> Value {
     add_group("withLatestConfig", &|it| it.runs_config_of(newest));
     add_group("withOutdatedConfig", &|it| !it.runs_config_of(newest));
     json
+}
+
+fn group_stats(members: &[&Arc<Instance>], now: WallTime) -> Value {
+    let Counts {
+        staged,
+        running,
+        healthy,
+        unhealthy,
+        ..
+    } = Counts::from_instances(members.iter().copied(), None);
+    let mut stats = json!({});
+    stats["counts"] =
+        json!({"staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy});
+    let started = members
+        .iter()
+        .filter_map(|it| it.time_of_state(TaskState::Running));
+    let mut ages: Vec<f64> = started
+        .map(|at| now.0.saturating_sub(at.0) as f64 / 1000.0)
+        .collect();
+    ages.sort_by(f64::total_cmp);
+    if let Some(median) = ages.get(ages.len() / 2) {
+        let average = ages.iter().sum::<f64>() / ages.len() as f64;
+        stats["lifeTime"] = json!({"averageSeconds": average, "medianSeconds": median});
+    }
+    stats
 }

@@ -19,7 +19,7 @@ use self::planned_rollout::PlannedRollout;
 pub use self::version_list::versions;
 use crate::progress::BeforeDeployPhase;
 use crate::volume::WipedInstances;
-use crate::{AcceptedRoles, Catalog, Definition, Deployment, Rights, RunAs};
+use crate::{AcceptedRoles, Catalog, Definition, Deployment, Rights, RunAs, Service};
 
 /// The field path for the error message of `PatternBudget::charge`. A preview discards that message.
 const UNUSED_FIELD_PATH: &str = "";
@@ -50,18 +50,8 @@ pub fn changes(
     context: PlacementContext<'_>,
     check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
 ) -> Vec<ChangePlan> {
-    let mut cluster =
-        Cluster::for_status_queries(&after.state, &after.hosts, context.conditions, context.runs);
-    // A claim is the planner's record that keeps resources for a waiting app or run. The claims of the changed apps are
-    // left out, so that their new instances may use those resources.
-    let changed: BTreeSet<Owner> = deployment
-        .changes
-        .iter()
-        .map(|it| Owner::app(it.app.as_str()))
-        .collect();
-    cluster.add_claims(|claim| !changed.contains(claim.owner.as_str()));
     // Placements are simulated here, so that each app finds the room that the earlier ones have left.
-    let mut trial = Trial::new(cluster);
+    let mut trial = Trial::new(cluster_without_own_claims(after, deployment, context));
     let may_see = |rival: Rival<'_>| super::queue::may_see(after, rights, rival);
     let mut plans = Vec::new();
     // These two bound the work for the whole request: comparing fields, and evaluating regular expressions.
@@ -73,56 +63,18 @@ pub fn changes(
         .iter()
         .filter_map(|it| after.services.get(&it.app))
     {
-        // First describe what changes for this app.
-        let old = before.definition(&service.id);
-        let new = service.definition();
         let rollout = PlannedRollout::new(after, service, context);
-        let action = match (old, new) {
-            (_, None) => "remove",
-            (None, Some(_)) => "create",
-            (Some(_), Some(_)) => "update",
-        };
-        let fields = match (old, new) {
-            (Some(old), Some(new)) if rights.may_view(Some(&old.app.run_as())) => {
-                let mut fields = field_budget.compare(&old.app, &new.app);
-                fields.extend(author_change(old.author.as_deref(), new.author.as_deref()));
-                fields
-            }
-            _ => Vec::new(),
-        };
         let mut plan = ChangePlan {
-            id: service.id.to_string(),
-            action: action.to_owned(),
-            version: Some(before.version_number(&service.id)),
-            fields,
             starts: rollout.n_starts(),
             stops: rollout.stopped.len(),
-            gates: new.map(|it| gates(it)).unwrap_or_default(),
-            obstacle: None,
-            warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
             volumes: super::volume::changes(service, &wiped, rights),
+            ..definition_change([before, after], service, rights, &mut field_budget)
         };
-
-        // Then simulate its rollout, unless the regular expressions in the constraints exceed their budget. Those in
-        // the request's body were checked when it was read, but scaling or rolling back a group also brings in the
-        // constraints of stored apps.
-        let are_patterns_too_costly = new.is_some_and(|it| {
-            pattern_budget
-                .charge(&it.app.constraints, UNUSED_FIELD_PATH)
-                .is_err()
-        });
-        plan.obstacle = if are_patterns_too_costly {
-            (plan.starts > 0).then(|| "not tried, because the request is too large".to_owned())
+        plan.obstacle = if try_charge_patterns(&mut pattern_budget, service) {
+            let n_adopted_sets = plan.volumes.adopted.len();
+            rollout.obstacle(&mut trial, n_adopted_sets, &may_see, check_launch)
         } else {
-            // Instances need no new persistent volumes if the app owns some for them already, or adopts orphaned ones.
-            // Each entry of `volumes` holds all volumes of one instance.
-            let n_owned = service
-                .volumes
-                .values()
-                .filter(|it| service.owns_volumes(it))
-                .count();
-            let n_instances_with_volumes = plan.volumes.adopted.len() + n_owned;
-            rollout.obstacle(&mut trial, n_instances_with_volumes, &may_see, check_launch)
+            (plan.starts > 0).then(|| "not tried, because the request is too large".to_owned())
         };
         plans.push(plan);
     }
@@ -130,6 +82,67 @@ pub fn changes(
         plans.extend(wipe_plans(after, deployment, &wiped, rights));
     }
     plans
+}
+
+/// A claim is the planner's record that keeps resources for a waiting app or run. The claims of the deployment's apps
+/// are left out, so that their new instances may use those resources.
+fn cluster_without_own_claims<'a>(
+    after: &'a Catalog,
+    deployment: &Deployment,
+    context: PlacementContext<'a>,
+) -> Cluster<'a> {
+    let mut cluster =
+        Cluster::for_status_queries(&after.state, &after.hosts, context.conditions, context.runs);
+    let changed: BTreeSet<Owner> = deployment
+        .changes
+        .iter()
+        .map(|it| Owner::app(it.app.as_str()))
+        .collect();
+    cluster.add_claims(|claim| !changed.contains(claim.owner.as_str()));
+    cluster
+}
+
+/// The part of an app's plan that follows from its old and new definitions.
+fn definition_change(
+    [before, after]: [&Catalog; 2],
+    service: &Service,
+    rights: &dyn Rights,
+    field_budget: &mut FieldBudget,
+) -> ChangePlan {
+    let old = before.definition(&service.id);
+    let new = service.definition();
+    let action = match (old, new) {
+        (_, None) => "remove",
+        (None, Some(_)) => "create",
+        (Some(_), Some(_)) => "update",
+    };
+    let fields = match (old, new) {
+        (Some(old), Some(new)) if rights.may_view(Some(&old.app.run_as())) => {
+            let mut fields = field_budget.compare(&old.app, &new.app);
+            fields.extend(author_change(old.author.as_deref(), new.author.as_deref()));
+            fields
+        }
+        _ => Vec::new(),
+    };
+    ChangePlan {
+        id: service.id.to_string(),
+        action: action.to_owned(),
+        version: Some(before.version_number(&service.id)),
+        fields,
+        gates: new.map(|it| gates(it)).unwrap_or_default(),
+        warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
+        ..ChangePlan::default()
+    }
+}
+
+/// Charges the regular expressions in an app's constraints to the budget, and returns whether they fit. Those in the
+/// request's body were checked when it was read, but scaling or rolling back a group also brings in stored apps.
+fn try_charge_patterns(budget: &mut PatternBudget, service: &Service) -> bool {
+    service.definition().is_none_or(|it| {
+        budget
+            .charge(&it.app.constraints, UNUSED_FIELD_PATH)
+            .is_ok()
+    })
 }
 
 /// The effect of a request that kills instances and wipes (destroys) their volumes. It changes no definition, so each

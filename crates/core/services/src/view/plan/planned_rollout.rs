@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use regency_planner::{PendingTasks, Rival, Shape, Trial};
+use regency_planner::{IdleVolume, PendingTasks, Rival, Shape, Trial};
 use regency_workload::Denial;
 use regency_workload::fit::Requirements;
 
@@ -19,6 +19,7 @@ use super::PlacementContext;
 use crate::before_deploy::task_demand;
 use crate::instance::instance_id_of_task;
 use crate::progress::BeforeDeployPhase;
+use crate::volume::VolumeSet;
 use crate::{Catalog, Definition, Instance, RunAs, Service, shape};
 
 const NO_ROOM_BESIDE_OLD: &str =
@@ -71,11 +72,11 @@ impl<'a> PlannedRollout<'a> {
     /// Plays the rollout in the trial, and returns what would hold it up. The stops and placements remain in the trial,
     /// so they affect the apps that are simulated later.
     ///
-    /// `n_volume_sets` counts the volume sets that the app owns, and the orphaned ones that it would take over.
+    /// `n_adopted_sets` counts the orphaned volume sets that the app would take over.
     pub(super) fn obstacle(
         &self,
         trial: &mut Trial<'a>,
-        n_volume_sets: usize,
+        n_adopted_sets: usize,
         may_see: &dyn Fn(Rival<'_>) -> bool,
         check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
     ) -> Option<String> {
@@ -84,6 +85,7 @@ impl<'a> PlannedRollout<'a> {
             return None;
         };
 
+        let n_volume_sets = n_adopted_sets + owned_volume_sets(self.service).count();
         let obstacle_beside_old =
             self.obstacle_beside_old_instances(trial, new, n_volume_sets, may_see);
 
@@ -162,20 +164,9 @@ impl<'a> PlannedRollout<'a> {
         let all_stay = |_: &Instance| true;
         let mut shape = shape::beside_instances(self.catalog, new, default_roles, region, all_stay);
         if let Some(volumes) = &mut shape.volumes {
-            // New instances can reuse the volume sets that no kept instance uses. Further sets are created only until
-            // the app has one for each wanted instance.
+            // Sets are created only until the app has one for each wanted instance.
             volumes.n_new = self.n_wanted.saturating_sub(n_volume_sets);
-            let used: BTreeSet<&str> = self
-                .kept
-                .iter()
-                .map(|it| instance_id_of_task(it.id()))
-                .collect();
-            let owned = service
-                .volumes
-                .values()
-                .filter(|it| service.owns_volumes(it));
-            let idle = owned.filter(|it| !used.contains(it.instance.as_str()));
-            volumes.idle = idle.map(|it| shape::idle_volume(it)).collect();
+            volumes.idle = self.reusable_volumes();
         }
         if new.app.every_agent {
             // The slots are the agents that still need an instance with the new configuration.
@@ -184,6 +175,24 @@ impl<'a> PlannedRollout<'a> {
         }
         shape::pending_tasks(&service.id, shape, count)
     }
+
+    /// The app's volume sets that no kept instance uses.
+    fn reusable_volumes(&self) -> Vec<IdleVolume> {
+        let used: BTreeSet<&str> = self
+            .kept
+            .iter()
+            .map(|it| instance_id_of_task(it.id()))
+            .collect();
+        owned_volume_sets(self.service)
+            .filter(|it| !used.contains(it.instance.as_str()))
+            .map(shape::idle_volume)
+            .collect()
+    }
+}
+
+fn owned_volume_sets(service: &Service) -> impl Iterator<Item = &VolumeSet> {
+    let sets = service.volumes.values().map(|it| &**it);
+    sets.filter(move |it| service.owns_volumes(it))
 }
 
 /// The task of a `beforeDeploy` that is due.

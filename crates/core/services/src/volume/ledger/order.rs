@@ -6,8 +6,7 @@
 //! that an operator checks its data.
 //!
 //! An *occupant* is an instance that counts as using its volume, which includes one that has just crashed. A volume
-//! without an occupant is *idle*. The ledger also lists *lost* volumes, which disappeared although no request destroyed
-//! them.
+//! without an occupant is *idle*.
 //!
 //! All volumes of one instance form a `VolumeSet` and share one entry in the ledger. Here, "a volume" means such a set.
 
@@ -21,34 +20,7 @@ use crate::instance::instance_id_of_task;
 use crate::volume::VolumeSet;
 use crate::{Instance, Service};
 
-/// Whether an instance counts as using its volume. A crashed one does: its end is acknowledged only after the
-/// ledger is stored. One that ended after being unreachable does not, since it may have ended long ago.
-fn is_occupant(instance: &Instance) -> bool {
-    let task = &instance.task;
-    let is_killed =
-        task.kill.is_some() || matches!(task.state, TaskState::Killing | TaskState::Killed);
-    let ended_unreachable =
-        || task.is_terminal() && instance.time_of_state(TaskState::Unreachable).is_some();
-    !is_killed && !ended_unreachable()
-}
-
 impl Service {
-    /// The sort key by which idle volumes are used again, the least first: the position in the ledger, then the
-    /// latest use. Last, if the app was deleted and created again, the volumes of the later app go first.
-    pub(crate) fn resumption_rank(&self, set: &VolumeSet) -> impl Ord + use<> {
-        let position = self
-            .ledger
-            .volumes
-            .iter()
-            .position(|it| it.instance == set.instance);
-        // This is greater for a later use, and `None` if no remembered task shows when the volume was used.
-        let recency = self.use_order.rank(&set.instance);
-        (
-            position.unwrap_or(usize::MAX),
-            Reverse((recency, set.created)),
-        )
-    }
-
     /// Updates the ledger: adds the volumes that it lacks, removes recovered volumes from its list of lost ones, and
     /// moves the volumes in use to the front. `owned_volumes` includes the volumes that the app adopts, and `n_wanted`
     /// is its number of instances.
@@ -62,14 +34,7 @@ impl Service {
         let mut occupants: Vec<&Instance> = instances.filter(|it| is_occupant(it)).collect();
         let occupant_ids = instance_ids(&occupants, |_| true);
         self.append_unlisted(ledger, owned_volumes, &occupant_ids, n_wanted);
-        // A lost volume that is back and in use is no longer lost.
-        let is_recovered = |entry: &LedgerEntry| {
-            let is_back = owned_volumes
-                .iter()
-                .any(|set| set.instance == entry.instance);
-            is_back && occupant_ids.contains(entry.instance.as_str())
-        };
-        ledger.lost.retain(|entry| !is_recovered(entry));
+        ledger.forget_recovered_losses(owned_volumes, &occupant_ids);
         // The volume of an abandoned launch is listed like any other, but must not move to the front.
         occupants.retain(|it| !self.is_abandoned_launch(it));
         ledger.order_by_use(&occupants, n_wanted);
@@ -112,6 +77,22 @@ impl Service {
             .extend(added.into_iter().map(|set| LedgerEntry::from(*set)));
     }
 
+    /// The sort key by which idle volumes are used again, the least first: the position in the ledger, then the
+    /// latest use. Last, if the app was deleted and created again, the volumes of the later app go first.
+    pub(crate) fn resumption_rank(&self, set: &VolumeSet) -> impl Ord + use<> {
+        let position = self
+            .ledger
+            .volumes
+            .iter()
+            .position(|it| it.instance == set.instance);
+        // This is greater for a later use, and `None` if no remembered task shows when the volume was used.
+        let recency = self.use_order.rank(&set.instance);
+        (
+            position.unwrap_or(usize::MAX),
+            Reverse((recency, set.created)),
+        )
+    }
+
     /// Whether an instance still starts although its configuration is already replaced, as after a rollback. It is
     /// killed before it serves, so its volume must not take the place of one that has the app's data.
     fn is_abandoned_launch(&self, instance: &Instance) -> bool {
@@ -137,6 +118,20 @@ impl Service {
 }
 
 impl VolumeLedger {
+    /// A lost volume that is back and in use is no longer lost.
+    fn forget_recovered_losses(
+        &mut self,
+        owned_volumes: &[&VolumeSet],
+        occupant_ids: &BTreeSet<&str>,
+    ) {
+        self.lost.retain(|entry| {
+            let is_back = owned_volumes
+                .iter()
+                .any(|set| set.instance == entry.instance);
+            !(is_back && occupant_ids.contains(entry.instance.as_str()))
+        });
+    }
+
     /// Moves the volumes of the occupants ahead of the spares, and marks the order as a guess if such a move rests on
     /// an instance that was never seen running.
     ///
@@ -149,11 +144,9 @@ impl VolumeLedger {
         let never_seen_running = instance_ids(occupants, |occupant| {
             occupant.task.is_terminal() && occupant.time_of_state(TaskState::Running).is_none()
         });
-        // While more instances use volumes than the app wants, each of them needs a place before the spares.
-        let first_spare_index = n_wanted.max(running_or_ended.len());
-        let mut spares = self.volumes.iter().skip(first_spare_index);
-        let promotes_doubtful_spare =
-            spares.any(|it| never_seen_running.contains(it.instance.as_str()));
+        let promotes_doubtful_spare = self
+            .spares(n_wanted, running_or_ended.len())
+            .any(|it| never_seen_running.contains(it.instance.as_str()));
         self.is_order_guessed |= promotes_doubtful_spare;
 
         self.move_to_front(&running_or_ended, n_wanted);
@@ -163,16 +156,31 @@ impl VolumeLedger {
         self.move_to_front(&running, n_wanted);
     }
 
-    /// Moves the volumes of these instances to the front, if one of them is a spare of an app with `n_wanted` instances.
-    /// Otherwise the order stays, so that the restart of an instance causes no write of the ledger.
+    /// Moves the volumes of these instances to the front, if one of them is a spare. With `[a, b, c]` and 2 wanted
+    /// instances, moving `c` gives `[c, a, b]`. Moving `b` changes nothing, so that the restart of an instance causes
+    /// no write of the ledger.
     pub(super) fn move_to_front(&mut self, instances: &BTreeSet<&str>, n_wanted: usize) {
         let is_moved = |entry: &LedgerEntry| instances.contains(entry.instance.as_str());
-        let first_spare_index = n_wanted.max(instances.len());
-        let mut spares = self.volumes.iter().skip(first_spare_index);
-        if spares.any(is_moved) {
+        if self.spares(n_wanted, instances.len()).any(is_moved) {
             self.volumes.sort_by_key(|entry| !is_moved(entry));
         }
     }
+
+    /// While more volumes are in use than the app wants, each of them needs a place before the spares.
+    fn spares(&self, n_wanted: usize, n_in_use: usize) -> impl Iterator<Item = &LedgerEntry> {
+        self.volumes.iter().skip(n_wanted.max(n_in_use))
+    }
+}
+
+/// Whether an instance counts as using its volume. A crashed one does: its end is acknowledged only after the
+/// ledger is stored. One that ended after being unreachable does not, since it may have ended long ago.
+fn is_occupant(instance: &Instance) -> bool {
+    let task = &instance.task;
+    let is_killed =
+        task.kill.is_some() || matches!(task.state, TaskState::Killing | TaskState::Killed);
+    let ended_unreachable =
+        || task.is_terminal() && instance.time_of_state(TaskState::Unreachable).is_some();
+    !is_killed && !ended_unreachable()
 }
 
 /// The ids under which the ledger lists the selected instances.

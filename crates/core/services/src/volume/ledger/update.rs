@@ -1,30 +1,14 @@
 //! The update of an app's *ledger*, the stored record of its persistent volumes.
 //!
 //! Before the engine acts on an app, it compares the ledger with the volumes that the agents have, and stores the
-//! ledger again if it has changed. Each entry stands for a *volume set*, which is all the volumes of one instance.
-//! An *orphan* is a volume set that no defined app owns; an app with the same id may *adopt* it, and then owns it.
+//! ledger again if it has changed. Each entry stands for a `VolumeSet`, which is all the volumes of one instance.
 //!
-//! `could_adopt` only checks that an app has the role, user and layout of a set. An orphan is `Ownership::Adoptable` if
-//! the app also needs it: the app has too few sets, or an instance of a later app with its id is active on the set.
-//! Any other orphan remains `Ownership::Orphan`, even if `could_adopt` is true.
+//! Example: `/db` has one instance, and `ledger.volumes` is `[a, b]`, so the instance uses `a` and `b` is a spare. If
+//! `a` disappears, `volumes` becomes `[b]` and `lost` becomes `[a]`. If a user has *wiped* `a`, that is, ordered its
+//! destruction, `lost` stays empty.
 //!
-//! The engine normally calls `changed_volume_ledger`. While a cluster that was restored from a backup still waits for
-//! its agents, the engine calls `ledger_with_volumes_in_use` instead, which only adds entries.
-//!
-//! An app can be deleted and created again under the same id. These successive apps are distinguished by their
-//! *creation version*, which is in the fields named `created`. A definition has the creation version of the current
-//! app, a volume set that of the app which made it, and the ledger that of the app whose adoptions it records.
-//!
-//! The ledger has three lists of entries:
-//!
-//! - `volumes` has the app's volume sets in order of preference. An app with n instances uses the first n, and the
-//!   others are spares.
-//! - `newer_orphans` has the orphans that may hold newer data than the cluster knows of, typically because it was
-//!   restored from an older backup. They are listed so that their loss is noticed.
-//! - `lost` has the entries of the other two lists that disappeared although no request destroyed them.
-//!
-//! `ENTRIES_MAX` limits the first list, and `LOST_MAX` limits each of the other two. The parameter `wiped` names the
-//! instances whose volumes are being destroyed at a user's request.
+//! An app can be deleted and created again under the same id. The fields named `created` identify one of these apps by
+//! its first version. An *orphan* is a set that no defined app owns; an app with the same id may *adopt* it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,6 +42,40 @@ impl Service {
         (ledger != *self.ledger).then_some(ledger)
     }
 
+    /// Returns the ledger with the unlisted volumes in use added at its front, or `None` if nothing changes. If the app
+    /// has no definition, its idle volumes are recorded too, in `newer_orphans`.
+    ///
+    /// The engine calls this instead of `changed_volume_ledger` while a restored cluster waits for its agents. It never
+    /// treats an absent volume as lost, because its agent may not have reported yet. The volumes are added this early
+    /// so that a loss during the wait is noticed later.
+    pub(crate) fn ledger_with_volumes_in_use(
+        &self,
+        wiped: &WipedInstances<'_>,
+    ) -> Option<VolumeLedger> {
+        if self.definition().is_none() {
+            let mut ledger = VolumeLedger::clone(&self.ledger);
+            self.record_undefined_app(&mut ledger, &self.volume_ownership(wiped));
+            return (ledger != *self.ledger).then_some(ledger);
+        }
+        let listed: BTreeSet<_> = self.ledger.volumes.iter().map(|it| &it.instance).collect();
+        let active_instances = self.instances.values().filter(|it| it.is_active());
+        let added: BTreeMap<_, _> = active_instances
+            .filter_map(|it| self.volumes_of(it.id()))
+            .filter(|set| !listed.contains(&set.instance) && self.owns_volumes(set))
+            .take(ENTRIES_MAX.saturating_sub(listed.len()))
+            .map(|set| (set.instance.clone(), set.hostname.clone()))
+            .collect();
+        if added.is_empty() {
+            return None;
+        }
+        let entries = added
+            .into_iter()
+            .map(|(instance, hostname)| LedgerEntry { instance, hostname });
+        let mut ledger = VolumeLedger::clone(&self.ledger);
+        ledger.volumes.splice(..0, entries);
+        Some(ledger)
+    }
+
     /// Whether the app was deleted together with its data, so that lost volumes no longer matter.
     fn is_deleted_with_data(&self) -> bool {
         match self.history.get_max() {
@@ -75,42 +93,37 @@ impl Service {
         definition: &Definition,
         volume_sets: &[(&VolumeSet, Ownership)],
     ) {
-        // First, record the adoptions. An app that was created again does not inherit those of the former app.
-        if ledger.created != definition.created {
-            ledger.created = definition.created;
-            ledger.adopted.clear();
-        }
         let owned_or_adoptable: Vec<_> = volume_sets
             .iter()
             .filter(|(_, ownership)| matches!(ownership, Ownership::Owned | Ownership::Adoptable))
             .map(|(set, _)| *set)
             .collect();
-        // An adoption is recorded as the creation version of the app that the volumes came from.
-        let versions_of_other_apps = owned_or_adoptable
-            .iter()
-            .map(|set| set.created)
-            .filter(|created| *created != definition.created);
-        ledger.adopted.extend(versions_of_other_apps);
-
-        // Second, add the volume sets that `ledger.volumes` lacks, and move those in use to its front.
+        ledger.record_adoptions(definition, &owned_or_adoptable);
         self.record_volumes(
             ledger,
             &owned_or_adoptable,
             definition.app.instances as usize,
         );
+        ledger.newer_orphans = self.orphans_of_later_apps(definition, volume_sets);
+    }
 
-        // Third, list the orphans that a later app of this id has made, and that have the role, user and layout of this
-        // app. They exist if the app was deleted and created again, and the cluster was then restored from a backup
-        // that contains the first app.
+    /// The orphans that a later app of this id has made, and that have the role, user and layout of this app. They
+    /// exist if the app was deleted and created again, and a backup with the first app was then restored. The ledger
+    /// lists them so that their loss is noticed.
+    fn orphans_of_later_apps(
+        &self,
+        definition: &Definition,
+        volume_sets: &[(&VolumeSet, Ownership)],
+    ) -> Vec<LedgerEntry> {
         let newer_orphans = volume_sets.iter().filter(|(set, ownership)| {
             *ownership == Ownership::Orphan
                 && set.created > definition.created
                 && self.could_adopt(&definition.app, set)
         });
-        ledger.newer_orphans = newer_orphans
+        newer_orphans
             .take(LOST_MAX)
             .map(|(set, _)| LedgerEntry::from(*set))
-            .collect();
+            .collect()
     }
 
     /// Records the volumes of an app that has no definition, such as one that was created after a restored backup.
@@ -140,47 +153,33 @@ impl Service {
             .partition(|entry| reachable_instance_ids.contains(entry.instance.as_str()));
         ledger.volumes.extend(in_use);
         ledger.volumes.truncate(ENTRIES_MAX);
-        // `move_to_front` leaves the order alone if the volumes in use are already among the first n, where n is the
-        // app's number of instances. That number is unknown here, so 0 is passed to put them before all idle volumes.
+        // The app's number of instances is unknown. With 0, the volumes in use go before all idle ones.
         let n_wanted_instances = 0;
         ledger.move_to_front(&reachable_instance_ids, n_wanted_instances);
-        for entry in idle {
-            if ledger.newer_orphans.len() < LOST_MAX && !ledger.newer_orphans.contains(&entry) {
-                ledger.newer_orphans.push(entry);
-            }
+        ledger.add_newer_orphans(idle);
+    }
+}
+
+impl VolumeLedger {
+    /// Records from which other apps of the same id the app of `definition` has its `sets`.
+    fn record_adoptions(&mut self, definition: &Definition, sets: &[&VolumeSet]) {
+        // An app that was created again does not inherit the adoptions of the former app.
+        if self.created != definition.created {
+            self.created = definition.created;
+            self.adopted.clear();
         }
+        let other_apps = sets
+            .iter()
+            .map(|set| set.created)
+            .filter(|created| *created != definition.created);
+        self.adopted.extend(other_apps);
     }
 
-    /// Returns the ledger with the unlisted volumes in use added at its front, or `None` if nothing changes. If the app
-    /// has no definition, its idle volumes are recorded too, in `newer_orphans`.
-    ///
-    /// Unlike `changed_volume_ledger`, this never treats an absent volume as lost, because its agent may not have
-    /// reported since the restore. The volumes are added this early so that a loss during the wait is noticed later.
-    pub(crate) fn ledger_with_volumes_in_use(
-        &self,
-        wiped: &WipedInstances<'_>,
-    ) -> Option<VolumeLedger> {
-        if self.definition().is_none() {
-            let mut ledger = VolumeLedger::clone(&self.ledger);
-            self.record_undefined_app(&mut ledger, &self.volume_ownership(wiped));
-            return (ledger != *self.ledger).then_some(ledger);
+    fn add_newer_orphans(&mut self, entries: Vec<LedgerEntry>) {
+        for entry in entries {
+            if self.newer_orphans.len() < LOST_MAX && !self.newer_orphans.contains(&entry) {
+                self.newer_orphans.push(entry);
+            }
         }
-        let listed: BTreeSet<_> = self.ledger.volumes.iter().map(|it| &it.instance).collect();
-        let active_instances = self.instances.values().filter(|it| it.is_active());
-        let added: BTreeMap<_, _> = active_instances
-            .filter_map(|it| self.volumes_of(it.id()))
-            .filter(|set| !listed.contains(&set.instance) && self.owns_volumes(set))
-            .take(ENTRIES_MAX.saturating_sub(listed.len()))
-            .map(|set| (set.instance.clone(), set.hostname.clone()))
-            .collect();
-        if added.is_empty() {
-            return None;
-        }
-        let entries = added
-            .into_iter()
-            .map(|(instance, hostname)| LedgerEntry { instance, hostname });
-        let mut ledger = VolumeLedger::clone(&self.ledger);
-        ledger.volumes.splice(..0, entries);
-        Some(ledger)
     }
 }
