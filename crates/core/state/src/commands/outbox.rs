@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use regency_types::AgentId;
+use regency_types::{AgentId, TaskKey};
 
 use crate::model::AgentCommand;
 use crate::state::State;
@@ -36,15 +36,11 @@ pub(crate) fn renumber_after(state: &mut State, id: &AgentId, checkpointed_seq: 
     for command in waiting {
         match &command {
             AgentCommand::Launch { task, .. } | AgentCommand::DropLaunch { task, .. } => {
-                if let Some(task) = state.task_mut(task) {
-                    task.launch_seq = checkpointed_seq;
-                }
+                mark_launch_checkpointed(state, task, checkpointed_seq);
             }
             AgentCommand::LaunchGroup { tasks } | AgentCommand::DropGroup { tasks } => {
                 for (task, _) in tasks {
-                    if let Some(task) = state.task_mut(task) {
-                        task.launch_seq = checkpointed_seq;
-                    }
+                    mark_launch_checkpointed(state, task, checkpointed_seq);
                 }
             }
             AgentCommand::LaunchExecutor { executor, instance } => {
@@ -58,13 +54,7 @@ pub(crate) fn renumber_after(state: &mut State, id: &AgentId, checkpointed_seq: 
             }
             AgentCommand::Kill { task, .. } | AgentCommand::DrainTask { task, .. } => {
                 let key = task.clone();
-                let seq = state
-                    .agent_mut(id)
-                    .map(|agent| agent.queue_command(command));
-                let pending_kill = state.task_mut(&key).and_then(|task| task.kill.as_mut());
-                if let (Some(seq), Some(pending_kill)) = (seq, pending_kill) {
-                    pending_kill.command_seq = seq;
-                }
+                requeue_kill(state, id, &key, command);
             }
             AgentCommand::Acknowledge { .. }
             | AgentCommand::ShutdownFramework { .. }
@@ -75,5 +65,24 @@ pub(crate) fn renumber_after(state: &mut State, id: &AgentId, checkpointed_seq: 
                 }
             }
         }
+    }
+}
+
+fn mark_launch_checkpointed(state: &mut State, key: &TaskKey, checkpointed_seq: u64) {
+    if let Some(task) = state.task_mut(key) {
+        task.launch_seq = checkpointed_seq;
+    }
+}
+
+/// Queues a kill again, and records its new number in the task.
+fn requeue_kill(state: &mut State, id: &AgentId, key: &TaskKey, kill: AgentCommand) {
+    let Some(agent) = state.agent_mut(id) else {
+        return;
+    };
+    let seq = agent.queue_command(kill);
+    if let Some(task) = state.task_mut(key)
+        && let Some(pending_kill) = &mut task.kill
+    {
+        pending_kill.command_seq = seq;
     }
 }

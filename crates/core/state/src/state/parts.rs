@@ -93,24 +93,6 @@ pub enum PartsError {
     },
 }
 
-/// Resets the derived fields of an agent. Its total includes its checkpointed reservations and volumes.
-fn agent_without_tasks_and_offers(mut agent: Agent) -> Result<Agent, PartsError> {
-    agent.total = agent
-        .spec
-        .total
-        .with_checkpointed(&agent.checkpointed)
-        .map_err(|shortage| PartsError::Checkpointed {
-            agent: agent.id.clone(),
-            shortage,
-        })?;
-    agent.allocated = agent.executors.values().map(|e| &e.resources).sum();
-    agent.offered = Resources::default();
-    agent.tasks = OrdSet::new();
-    agent.offers = OrdSet::new();
-    agent.inverse_offers = OrdSet::new();
-    Ok(agent)
-}
-
 impl State {
     /// Builds the state from these records, and rebuilds every index.
     ///
@@ -163,29 +145,15 @@ impl State {
         for agent in parts.agents {
             state.insert_agent(agent_without_tasks_and_offers(agent)?);
         }
-        for mut framework in parts.frameworks {
-            framework.tasks = OrdSet::new();
-            framework.offers = OrdSet::new();
-            framework.inverse_offers = OrdSet::new();
-            framework.n_unacked = 0;
-            state
-                .frameworks
-                .insert(framework.id.clone(), Arc::new(framework));
+        for framework in parts.frameworks {
+            state.load_framework(framework);
         }
         for task in parts.tasks {
             state.index_task(&task)?;
             state.tasks.insert(task.key.clone(), Arc::new(task));
         }
         for operation in parts.operations {
-            if !state.frameworks.contains_key(&operation.key.framework) {
-                return Err(PartsError::Dangling {
-                    what: format!("operation {}", operation.key),
-                    missing: format!("framework {}", operation.key.framework),
-                });
-            }
-            state
-                .operations
-                .insert(operation.key.clone(), Arc::new(operation));
+            state.load_operation(operation)?;
         }
         for offer in parts.offers {
             state.check_offer_references(offer.id, &offer.agent, &offer.framework)?;
@@ -195,18 +163,49 @@ impl State {
             state.check_offer_references(offer.id, &offer.agent, &offer.framework)?;
             state.insert_inverse_offer(offer);
         }
-        let down: OrdSet<MachineId> = parts.down_machines.into_iter().collect();
-        state.set_maintenance_windows(parts.windows.into(), |name| down.contains(name));
+        state.load_maintenance(parts.windows, parts.down_machines)?;
+        Ok(state)
+    }
+
+    /// Inserts a framework with its derived fields reset.
+    fn load_framework(&mut self, mut framework: Framework) {
+        framework.tasks = OrdSet::new();
+        framework.offers = OrdSet::new();
+        framework.inverse_offers = OrdSet::new();
+        framework.n_unacked = 0;
+        self.frameworks
+            .insert(framework.id.clone(), Arc::new(framework));
+    }
+
+    fn load_operation(&mut self, operation: FinishedOperation) -> Result<(), PartsError> {
+        if !self.frameworks.contains_key(&operation.key.framework) {
+            return Err(PartsError::Dangling {
+                what: format!("operation {}", operation.key),
+                missing: format!("framework {}", operation.key.framework),
+            });
+        }
+        self.operations
+            .insert(operation.key.clone(), Arc::new(operation));
+        Ok(())
+    }
+
+    fn load_maintenance(
+        &mut self,
+        windows: Vec<MaintenanceWindow>,
+        down_machines: Vec<MachineId>,
+    ) -> Result<(), PartsError> {
+        let down: OrdSet<MachineId> = down_machines.into_iter().collect();
+        self.set_maintenance_windows(windows.into(), |name| down.contains(name));
         if let Some(name) = down
             .iter()
-            .find(|name| !state.scheduled_machines.contains_key(*name))
+            .find(|name| !self.scheduled_machines.contains_key(*name))
         {
             return Err(PartsError::Dangling {
                 what: "the list of machines that are down".to_owned(),
                 missing: format!("machine {name}"),
             });
         }
-        Ok(state)
+        Ok(())
     }
 
     /// Checks that the agent and the framework of an offer exist.
@@ -327,4 +326,22 @@ impl State {
             claims: self.claims().map(|it| Claim::clone(it)).collect(),
         }
     }
+}
+
+/// Resets the derived fields of an agent. Its total includes its checkpointed reservations and volumes.
+fn agent_without_tasks_and_offers(mut agent: Agent) -> Result<Agent, PartsError> {
+    agent.total = agent
+        .spec
+        .total
+        .with_checkpointed(&agent.checkpointed)
+        .map_err(|shortage| PartsError::Checkpointed {
+            agent: agent.id.clone(),
+            shortage,
+        })?;
+    agent.allocated = agent.executors.values().map(|e| &e.resources).sum();
+    agent.offered = Resources::default();
+    agent.tasks = OrdSet::new();
+    agent.offers = OrdSet::new();
+    agent.inverse_offers = OrdSet::new();
+    Ok(agent)
 }
