@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_resources::{Milli, Quantities, Resources};
-use regency_state::model::{Agent, Framework};
+use regency_state::model::{Agent, Framework, Offer, Task};
 use regency_state::{Difference, State, differences};
 use regency_types::{ClusterTime, DurationMs, FrameworkId, TaskState};
 
@@ -84,40 +84,13 @@ impl ClusterStats {
             self.follow_executors(agent);
         }
         for framework in after.frameworks_since(&before) {
-            if let Some(new) = framework.after {
-                *self.frameworks.counter_for(new) += 1;
-            }
-            if let Some(old) = framework.before {
-                let counter = self.frameworks.counter_for(old);
-                *counter = counter.saturating_sub(1);
-            }
-            self.roles.follow_framework(framework);
-            self.demand.follow_framework(framework, after.now());
+            self.follow_framework(framework, after.now());
         }
         for task in after.tasks_since(&before) {
-            if let Some(end) = self.tasks.follow(task, after) {
-                *ends.tasks.entry(end).or_default() += 1;
-            }
-            self.agents.follow_task(task);
-            if let Some(task) = task.after.filter(|task| uses_resources(task)) {
-                self.roles.add_used(&task.role, &task.resources);
-            }
-            if let Some(task) = task.before.filter(|task| uses_resources(task)) {
-                self.roles.subtract_used(&task.role, &task.resources);
-            }
+            self.follow_task(task, after, &mut ends);
         }
         for offer in after.offers_since(&before) {
-            if let Some(offer) = offer.after {
-                self.offers.record_offer();
-                self.roles.add_offered(&offer.role, &offer.resources);
-                self.demand.record_offer(offer);
-            }
-            if let Some(offer) = offer.before {
-                let end = self.offers.record_offer_end(offer, after);
-                *ends.offers.entry(end).or_default() += 1;
-                self.roles.subtract_offered(&offer.role, &offer.resources);
-                self.demand.record_offer_end(offer, end, after);
-            }
+            self.follow_offer(offer, after, &mut ends);
         }
         for config in after.role_configs_since(&before) {
             self.roles.follow_config(config);
@@ -143,6 +116,45 @@ impl ClusterStats {
                 self.roles
                     .subtract_used(&executor.role, &executor.resources);
             }
+        }
+    }
+
+    fn follow_framework(&mut self, framework: Difference<'_, Framework>, now: ClusterTime) {
+        if let Some(new) = framework.after {
+            *self.frameworks.counter_for(new) += 1;
+        }
+        if let Some(old) = framework.before {
+            let counter = self.frameworks.counter_for(old);
+            *counter = counter.saturating_sub(1);
+        }
+        self.roles.follow_framework(framework);
+        self.demand.follow_framework(framework, now);
+    }
+
+    fn follow_task(&mut self, task: Difference<'_, Task>, after: &State, ends: &mut EndCounts) {
+        if let Some(end) = self.tasks.follow(task, after) {
+            *ends.tasks.entry(end).or_default() += 1;
+        }
+        self.agents.follow_task(task);
+        if let Some(task) = task.after.filter(|task| uses_resources(task)) {
+            self.roles.add_used(&task.role, &task.resources);
+        }
+        if let Some(task) = task.before.filter(|task| uses_resources(task)) {
+            self.roles.subtract_used(&task.role, &task.resources);
+        }
+    }
+
+    fn follow_offer(&mut self, offer: Difference<'_, Offer>, after: &State, ends: &mut EndCounts) {
+        if let Some(offer) = offer.after {
+            self.offers.record_offer();
+            self.roles.add_offered(&offer.role, &offer.resources);
+            self.demand.record_offer(offer);
+        }
+        if let Some(offer) = offer.before {
+            let end = self.offers.record_offer_end(offer, after);
+            *ends.offers.entry(end).or_default() += 1;
+            self.roles.subtract_offered(&offer.role, &offer.resources);
+            self.demand.record_offer_end(offer, end, after);
         }
     }
 
