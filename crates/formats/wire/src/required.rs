@@ -4,6 +4,9 @@
 //! bytes are scanned, looking only at fields that are required or contain required ones. The scan runs before decoding,
 //! because an element of two bytes can take a kilobyte once decoded: a message refused here costs no memory.
 
+mod raw_field;
+
+use self::raw_field::{RawValue, take_field};
 use crate::json::{FieldPath, MISSING_REPORTED_MAX, SeenFields};
 
 /// The required fields of a message, and the fields that lead to nested ones.
@@ -13,6 +16,13 @@ pub struct Shape {
     pub required: &'static [&'static str],
     /// Required fields and fields that contain some, by ascending number.
     pub fields: &'static [FieldShape],
+}
+
+impl Shape {
+    fn field(&self, number: u32) -> Option<&FieldShape> {
+        let index = self.fields.binary_search_by_key(&number, |it| it.number);
+        self.fields.get(index.ok()?)
+    }
 }
 
 /// A field that is required or contains required fields.
@@ -31,6 +41,15 @@ pub struct FieldShape {
     pub is_known: Option<fn(i32) -> bool>,
 }
 
+impl FieldShape {
+    fn counts_as_present(&self, value: &RawValue<'_>) -> bool {
+        match (self.is_known, value) {
+            (Some(is_known), RawValue::Number(number)) => is_known(*number as i32),
+            _ => true,
+        }
+    }
+}
+
 /// The cardinality of a field.
 #[derive(Debug, Clone, Copy)]
 pub enum Occurs {
@@ -46,10 +65,6 @@ pub enum Occurs {
 
 /// Number of the value within an entry of a map.
 const MAP_VALUE_FIELD_NUMBER: u32 = 2;
-
-/// Maximum nesting depth of groups, protobuf's legacy way to group fields. None of our messages has any; a few are
-/// skipped as unknown fields.
-const GROUP_DEPTH_MAX: u32 = 8;
 
 /// The reason why a binary message fails the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,21 +127,13 @@ fn walk(
     let insert_at = missing.len();
     let mut list_position = ListPosition::default();
     while !bytes.is_empty() {
-        let (number, value) = take_field(&mut bytes, GROUP_DEPTH_MAX).ok_or(WalkStop::Malformed)?;
-        let Ok(at) = shape
-            .fields
-            .binary_search_by_key(&number, |field| field.number)
-        else {
+        let (number, value) = take_field(&mut bytes).ok_or(WalkStop::Malformed)?;
+        let Some(field) = shape.field(number) else {
             continue;
         };
-        let field = &shape.fields[at];
         if let Occurs::Required(bit) = field.occurs {
-            let is_present = match (field.is_known, &value) {
-                (Some(is_known), RawValue::Number(number)) => is_known(*number as i32),
-                _ => true,
-            };
             // A field that comes twice has the later value.
-            seen.set(bit, is_present);
+            seen.set(bit, field.counts_as_present(&value));
         }
         let (Some(nested), RawValue::Bytes(inner)) = (field.nested, value) else {
             continue;
@@ -167,76 +174,12 @@ fn walk_map_entry(
     missing: &mut Vec<String>,
 ) -> Result<(), WalkStop> {
     while !entry.is_empty() {
-        let (number, value) = take_field(&mut entry, GROUP_DEPTH_MAX).ok_or(WalkStop::Malformed)?;
+        let (number, value) = take_field(&mut entry).ok_or(WalkStop::Malformed)?;
         if let (MAP_VALUE_FIELD_NUMBER, RawValue::Bytes(value)) = (number, value) {
             walk(value_shape, value, path, missing)?;
         }
     }
     Ok(())
-}
-
-/// The wire types of protobuf, which are the lowest three bits of a field's key.
-mod wire_type {
-    pub(super) const VARINT: u64 = 0;
-    pub(super) const FIXED_64: u64 = 1;
-    pub(super) const LENGTH_DELIMITED: u64 = 2;
-    pub(super) const START_GROUP: u64 = 3;
-    pub(super) const END_GROUP: u64 = 4;
-    pub(super) const FIXED_32: u64 = 5;
-}
-
-/// The value of a field as it lies in the bytes.
-enum RawValue<'a> {
-    Number(u64),
-    Bytes(&'a [u8]),
-    Skipped,
-}
-
-/// Takes the next field off `bytes`; `None` if it is truncated or malformed.
-fn take_field<'a>(bytes: &mut &'a [u8], group_depth_left: u32) -> Option<(u32, RawValue<'a>)> {
-    let key = take_varint(bytes)?;
-    let number = u32::try_from(key >> 3).ok()?;
-    let value = match key & 7 {
-        wire_type::VARINT => RawValue::Number(take_varint(bytes)?),
-        wire_type::FIXED_64 => skip(bytes, 8)?,
-        wire_type::LENGTH_DELIMITED => {
-            let length = usize::try_from(take_varint(bytes)?).ok()?;
-            let (value, rest) = bytes.split_at_checked(length)?;
-            *bytes = rest;
-            RawValue::Bytes(value)
-        }
-        // A group, which none of our messages has: skip its fields up to its end.
-        wire_type::START_GROUP => loop {
-            let mut ahead = *bytes;
-            let end_key = (u64::from(number) << 3) | wire_type::END_GROUP;
-            if take_varint(&mut ahead)? == end_key {
-                *bytes = ahead;
-                break RawValue::Skipped;
-            }
-            take_field(bytes, group_depth_left.checked_sub(1)?)?;
-        },
-        wire_type::FIXED_32 => skip(bytes, 4)?,
-        _ => return None,
-    };
-    Some((number, value))
-}
-
-fn skip<'a>(bytes: &mut &[u8], n: usize) -> Option<RawValue<'a>> {
-    *bytes = bytes.split_at_checked(n)?.1;
-    Some(RawValue::Skipped)
-}
-
-fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let (&byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
 }
 
 #[cfg(test)]
