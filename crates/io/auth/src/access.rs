@@ -96,6 +96,9 @@ impl AccessStatus {
     }
 }
 
+/// The reason why an issued token is invalid, for the error message. Other credentials are rejected without a reason.
+struct TokenRejection(String);
+
 impl Access {
     /// Reads the files and follows their changes, on the current runtime. Warns if `ip`, where the process listens, is
     /// reachable from other hosts without TLS and authentication.
@@ -108,31 +111,10 @@ impl Access {
         ip: IpAddr,
         tls: Mode,
     ) -> Result<Self, LoadError> {
-        let can_authenticate =
-            flags.credentials.is_some() || flags.tokens.is_some() || tls != Mode::Off;
-        let mut authenticated_realms = BTreeSet::new();
-        let mut missing_protection = Vec::new();
-        if tls != Mode::Require {
-            missing_protection.push("--tls=require");
-        }
-        for RealmFlag {
-            realm,
-            flag,
-            is_set,
-        } in realm_flags(flags, server_kind)
-        {
-            if is_set && !can_authenticate {
-                return Err(LoadError(format!(
-                    "{flag} is set, but nobody could authenticate; add --credentials, --tokens or --tls"
-                )));
-            } else if is_set {
-                authenticated_realms.insert(realm);
-            } else if realm != Realm::Metrics {
-                missing_protection.push(flag);
-            }
-        }
+        let realm_flags = realm_flags(flags, server_kind);
+        let authenticated_realms = authenticated_realms(&realm_flags, flags, tls)?;
         let files = PolicyFiles::open(flags)?;
-        let insecure = warn_if_insecure(flags, ip, &missing_protection);
+        let insecure = warn_if_insecure(flags, ip, &missing_protection(&realm_flags, tls));
         let shared = Arc::new(Shared {
             server_kind,
             authenticated_realms,
@@ -176,18 +158,6 @@ impl Access {
         });
     }
 
-    /// The principal that a token or password proves, if it is valid.
-    async fn proven_principal(&self, credential: &Credential, policy: &Policy) -> Option<Arc<str>> {
-        match credential {
-            Credential::Issued(digest) => {
-                Box::pin(self.0.issued.get()?.principal_after_replication(digest))
-                    .await
-                    .map(Arc::from)
-            }
-            _ => credential.principal(policy).map(Arc::from),
-        }
-    }
-
     /// Authenticates a request. Valid credentials count also where none are required; invalid ones are ignored
     /// there, as in Mesos.
     ///
@@ -229,10 +199,7 @@ impl Access {
 
     /// Sets the caller's principal from the request's token or password, unless its certificate or peer cluster takes
     /// precedence. An invalid credential clears the principal.
-    ///
-    /// Success shows only in `caller.principal`. The return value is a detail for the error message: the reason why an
-    /// issued token was rejected, and `None` in every other case.
-    async fn apply_credential(&self, head: &Parts, caller: &mut Caller) -> Option<String> {
+    async fn apply_credential(&self, head: &Parts, caller: &mut Caller) -> Option<TokenRejection> {
         let credential = Credential::from_headers(&head.headers, &caller.policy)?;
         if !self.decides_principal(&credential, caller) {
             return None;
@@ -243,9 +210,36 @@ impl Access {
             return None;
         }
         match &credential {
-            Credential::Issued(digest) => Some(self.0.issued.get()?.rejection(digest)),
+            Credential::Issued(digest) => {
+                Some(TokenRejection(self.0.issued.get()?.rejection(digest)))
+            }
             _ => None,
         }
+    }
+
+    /// The principal that a token or password proves, if it is valid.
+    async fn proven_principal(&self, credential: &Credential, policy: &Policy) -> Option<Arc<str>> {
+        match credential {
+            Credential::Issued(digest) => {
+                Box::pin(self.0.issued.get()?.principal_after_replication(digest))
+                    .await
+                    .map(Arc::from)
+            }
+            _ => credential.principal(policy).map(Arc::from),
+        }
+    }
+
+    /// Whether a token or password decides the principal of a caller whose certificate has been examined.
+    fn decides_principal(&self, credential: &Credential, caller: &Caller) -> bool {
+        if caller.peer_cluster.is_some() {
+            return false;
+        }
+        if caller.principal.is_none() {
+            return true;
+        }
+        // An issued token overrides a certificate. A client may have a certificate only because the port requires one,
+        // and a follower that forwards a request may not know yet that the token was revoked.
+        self.0.issued.get().is_some() && matches!(credential, Credential::Issued(_))
     }
 
     /// The peer cluster that sent the request, if any.
@@ -265,26 +259,13 @@ impl Access {
             })
     }
 
-    /// Whether a token or password decides the principal of a caller whose certificate has been examined.
-    fn decides_principal(&self, credential: &Credential, caller: &Caller) -> bool {
-        if caller.peer_cluster.is_some() {
-            return false;
-        }
-        if caller.principal.is_none() {
-            return true;
-        }
-        // An issued token overrides a certificate. A client may have a certificate only because the port requires one,
-        // and a follower that forwards a request may not know yet that the token was revoked.
-        self.0.issued.get().is_some() && matches!(credential, Credential::Issued(_))
-    }
-
     /// Records that a request lacks a principal, and returns its denial.
     fn refuse_unauthenticated(
         &self,
         head: &Parts,
         realm: Realm,
         address: Option<IpAddr>,
-        token_rejection: Option<String>,
+        token_rejection: Option<TokenRejection>,
     ) -> AccessDenied {
         let address = address.map(|ip| ip.to_string()).unwrap_or_default();
         let enforced = true;
@@ -293,7 +274,7 @@ impl Access {
             .record(None, "authenticate", &address, enforced);
         match token_rejection {
             // A browser prompts again only after the challenge of basic authentication.
-            Some(reason) if !crate::credential::has_basic_scheme(&head.headers) => {
+            Some(TokenRejection(reason)) if !crate::credential::has_basic_scheme(&head.headers) => {
                 AccessDenied::TokenRejected(reason)
             }
             _ => AccessDenied::Unauthenticated {
@@ -412,6 +393,36 @@ fn realm_flags(flags: &AccessFlags, server_kind: ServerKind) -> Vec<RealmFlag> {
         });
     }
     realms
+}
+
+/// The realms whose flags are set, or an error if callers would have no means to authenticate there.
+fn authenticated_realms(
+    realm_flags: &[RealmFlag],
+    flags: &AccessFlags,
+    tls: Mode,
+) -> Result<BTreeSet<Realm>, LoadError> {
+    let can_authenticate =
+        flags.credentials.is_some() || flags.tokens.is_some() || tls != Mode::Off;
+    let mut set_flags = realm_flags.iter().filter(|it| it.is_set);
+    if !can_authenticate && let Some(RealmFlag { flag, .. }) = set_flags.next() {
+        return Err(LoadError(format!(
+            "{flag} is set, but nobody could authenticate; add --credentials, --tokens or --tls"
+        )));
+    }
+    Ok(set_flags.map(|it| it.realm).collect())
+}
+
+/// The flags that the process lacks to be safely reachable from other hosts.
+fn missing_protection(realm_flags: &[RealmFlag], tls: Mode) -> Vec<&'static str> {
+    let mut missing = Vec::new();
+    if tls != Mode::Require {
+        missing.push("--tls=require");
+    }
+    let unprotected = realm_flags
+        .iter()
+        .filter(|it| !it.is_set && it.realm != Realm::Metrics);
+    missing.extend(unprotected.map(|it| it.flag));
+    missing
 }
 
 fn certificate_principal(head: &Parts) -> Option<Arc<str>> {

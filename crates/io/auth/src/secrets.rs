@@ -126,32 +126,9 @@ impl Secrets {
                     "{location}: the blanks around {principal:?} are part of its name; remove them"
                 ));
             }
-            match &entry[key] {
-                Value::String(secret) if !secret.is_empty() => {
-                    let Some(presented) = to_presented(principal, secret) else {
-                        warnings.push(format!(
-                            "{location}: {principal:?} cannot send its {key}; write printable ASCII, without blanks or a line end around it"
-                        ));
-                        continue;
-                    };
-                    let digest = digest(&SHA256, presented.as_bytes());
-                    let other = secrets
-                        .0
-                        .insert(digest.as_ref().to_vec(), principal.to_owned());
-                    if let Some(other) = other.filter(|other| other != principal) {
-                        return Err(ParseError::SharedSecret {
-                            location,
-                            principal: principal.to_owned(),
-                            key,
-                            other,
-                        });
-                    }
-                }
-                Value::String(_) | Value::Null => {
-                    warnings.push(format!(
-                        "{location}: {principal:?} cannot authenticate; give it a {key}"
-                    ));
-                }
+            let secret = match &entry[key] {
+                Value::String(secret) => secret.as_str(),
+                Value::Null => "",
                 _ => {
                     return Err(ParseError::NotAString {
                         location,
@@ -159,9 +136,38 @@ impl Secrets {
                         key,
                     });
                 }
+            };
+            if secret.is_empty() {
+                warnings.push(format!(
+                    "{location}: {principal:?} cannot authenticate; give it a {key}"
+                ));
+                continue;
+            }
+            let Some(presented) = to_presented(principal, secret) else {
+                warnings.push(format!(
+                    "{location}: {principal:?} cannot send its {key}; write printable ASCII, without blanks or a line end around it"
+                ));
+                continue;
+            };
+            if let Some(other) = secrets.insert(&presented, principal)
+                && other != principal
+            {
+                return Err(ParseError::SharedSecret {
+                    location,
+                    principal: principal.to_owned(),
+                    key,
+                    other,
+                });
             }
         }
         Ok((secrets, warnings))
+    }
+
+    /// Returns the principal that had this secret before, if any.
+    fn insert(&mut self, presented: &str, principal: &str) -> Option<String> {
+        let digest = digest(&SHA256, presented.as_bytes());
+        self.0
+            .insert(digest.as_ref().to_vec(), principal.to_owned())
     }
 
     pub(crate) fn principal(&self, presented: &SecretDigest) -> Option<&str> {
