@@ -22,12 +22,12 @@
 //! Keys are `1, index (8 bytes), piece (2 bytes)` for entries (`sled/entries.rs`) and `0, name` for the
 //! rest, all in one tree, so that the order of writes is the order in the database's own log.
 //!
-//! A *step* is the writes between two syncs. Small entries of a step are *packed* into one value; a large entry is
-//! split into *pieces*. A packed value or first piece begins with a *link*: the running checksum of earlier entries.
+//! A *step* is the writes between two syncs. Its small entries are *packed* into shared values (`sled/packing.rs`).
 
 mod active_db;
 mod entries;
 mod open;
+mod packing;
 mod pool;
 mod reader;
 mod rebuild;
@@ -43,10 +43,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use sled::{Db, IVec};
 
-use self::entries::{
-    EntryCursor, entry_key, first_index_in_value, index_in_key, link_record, sled_error,
-};
+use self::entries::{entry_key, first_index_in_value, index_in_key, sled_error};
 use self::open::{catch_damage_panic, open_db};
+use self::packing::PackedEntries;
 use self::reader::{SharedDb, SledReader};
 use self::rebuild::Rebuild;
 use crate::checksum_chain::ChecksumChain;
@@ -91,12 +90,8 @@ pub(crate) struct SledEngine {
     /// Whether something was put into the step since the last sync.
     has_unsynced_writes: bool,
 
-    /// The value into which small entries are being packed.
-    packed_value: Vec<u8>,
-    /// The total size of the entries in `packed_value`.
-    packed_bytes: usize,
-    /// The index of the first entry in `packed_value`.
-    packed_first_index: u64,
+    /// Small entries that are not in the step yet.
+    packed: PackedEntries,
     /// The running checksum after the last entry.
     chain: ChecksumChain,
 
@@ -158,9 +153,7 @@ impl SledEngine {
             step: Vec::new(),
             step_bytes: 0,
             has_unsynced_writes: false,
-            packed_value: Vec::with_capacity(PIECE_BYTES_MAX),
-            packed_bytes: 0,
-            packed_first_index: 0,
+            packed: PackedEntries::new(),
             chain: ChecksumChain::START,
             unwritten_commit: None,
             committed_written_at: None,
@@ -181,9 +174,9 @@ impl SledEngine {
         self.first_live_index + self.entry_sizes.len() as u64
     }
 
-    /// Subtracts the size of a removed entry from `live_bytes`. `size` is the result of a pop from `entry_sizes`.
-    fn subtract_live_bytes(&mut self, size: Option<u32>) {
-        self.live_bytes -= size.map_or(0, u64::from);
+    /// The running checksum with one further entry.
+    fn chain_after(&self, encoded_entry: &[u8]) -> ChecksumChain {
+        self.chain.extended_with(&encoded_entry[..HEADER_BYTES])
     }
 
     /// Adds a write to the step. Syncs first if the step would become too large.
@@ -194,20 +187,6 @@ impl SledEngine {
         self.step.push((key.into(), Some(value.into())));
         self.step_bytes += value.len();
         self.has_unsynced_writes = true;
-        Ok(())
-    }
-
-    /// Adds the packed value to the step, and starts a new one.
-    fn put_packed_value(&mut self) -> io::Result<()> {
-        if self.packed_value.is_empty() {
-            return Ok(());
-        }
-        let mut packed_value = std::mem::take(&mut self.packed_value);
-        self.put(&entry_key(self.packed_first_index, 0), &packed_value)?;
-        // The buffer is put back to reuse its allocation.
-        packed_value.clear();
-        self.packed_value = packed_value;
-        self.packed_bytes = 0;
         Ok(())
     }
 
@@ -255,83 +234,6 @@ impl SledEngine {
                 None => self.db.remove(key)?,
             };
             failpoint!("sled.sync.key");
-        }
-        Ok(())
-    }
-
-    /// Adds entries to the step. Also rewrites the entries that remain of a truncated value.
-    fn put_entries(&mut self, records: &[Record]) -> io::Result<()> {
-        for record in records {
-            let bytes = record.encoded_bytes();
-            if self.packed_bytes + bytes > PIECE_BYTES_MAX {
-                self.put_packed_value()?;
-            }
-            if bytes <= PIECE_BYTES_MAX {
-                self.pack_small_entry(record);
-            } else {
-                self.put_large_entry(record)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn pack_small_entry(&mut self, record: &Record) {
-        if self.packed_value.is_empty() {
-            self.packed_first_index = record.at.index;
-            link_record(record.at, self.chain).encode_to(&mut self.packed_value);
-        }
-        let start = self.packed_value.len();
-        record.encode_to(&mut self.packed_value);
-        self.packed_bytes += record.encoded_bytes();
-        self.chain = self
-            .chain
-            .extended_with(&self.packed_value[start..start + HEADER_BYTES]);
-    }
-
-    /// Splits an entry into pieces. Only the first piece begins with the link record.
-    fn put_large_entry(&mut self, record: &Record) -> io::Result<()> {
-        let mut value = link_record(record.at, self.chain).encode();
-        let encoded = record.encode();
-        self.chain = self.chain.extended_with(&encoded[..HEADER_BYTES]);
-        for (piece, part) in encoded.chunks(PIECE_BYTES_MAX).enumerate() {
-            let piece = u16::try_from(piece)
-                .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "entry too large"))?;
-            value.extend_from_slice(part);
-            self.put(&entry_key(record.at.index, piece), &value)?;
-            value.clear();
-        }
-        Ok(())
-    }
-
-    /// Completes the removal of the entries from `index` on. The caller has removed all values that begin at or after
-    /// `index`, but the value that is now the last may still contain such entries. For example, if it packs the entries
-    /// 5 to 9 and `index` is 8, it is overwritten with 5 to 7.
-    ///
-    /// Also resets the running checksum to what it was after the last remaining entry.
-    fn truncate_last_value(&mut self, index: u64) -> io::Result<()> {
-        let from = first_index_in_value(&self.db, index)?;
-        let mut last_value = EntryCursor::starting_at(&self.db, from)?;
-        let mut remaining = Vec::new();
-        while let Some(entry) = last_value.next()?
-            && entry.index < index
-            && let Some(record) = entry.record
-        {
-            remaining.push(record);
-        }
-        self.chain = last_value
-            .chain_before_value()
-            .unwrap_or(ChecksumChain::START);
-        // `remaining` holds either small entries of one packed value, or a single large entry. The size distinguishes
-        // them: packed entries never exceed `PIECE_BYTES_MAX` together, and a large entry always does.
-        let is_packed =
-            remaining.iter().map(Record::encoded_bytes).sum::<usize>() <= PIECE_BYTES_MAX;
-        if is_packed {
-            self.put_entries(&remaining)?;
-            return self.sync();
-        }
-        // The last remaining entry is a large one in pieces. It stays as it is, and only the checksum is recomputed.
-        for record in remaining {
-            self.chain = self.chain.extended_with(&record.encode()[..HEADER_BYTES]);
         }
         Ok(())
     }
@@ -385,9 +287,10 @@ impl LogEngine for SledEngine {
     fn truncate_from(&mut self, index: u64) -> io::Result<()> {
         self.sync()?;
         self.cancel_rebuild_if_copied(index);
-        while self.next_index() > index && !self.entry_sizes.is_empty() {
-            let size = self.entry_sizes.pop_back();
-            self.subtract_live_bytes(size);
+        while self.next_index() > index
+            && let Some(size) = self.entry_sizes.pop_back()
+        {
+            self.live_bytes -= u64::from(size);
         }
         let mut keys = Vec::new();
         for key in self.db.range(entry_key(index, 0)..).keys().rev() {
@@ -408,9 +311,10 @@ impl LogEngine for SledEngine {
         // A value that packs purged entries together with the first live one must stay.
         let first_kept_index = first_index_in_value(&self.db, at.index + 1)?;
         self.garbage_end = self.garbage_end.max(first_kept_index);
-        while self.first_live_index <= at.index && !self.entry_sizes.is_empty() {
-            let size = self.entry_sizes.pop_front();
-            self.subtract_live_bytes(size);
+        while self.first_live_index <= at.index
+            && let Some(size) = self.entry_sizes.pop_front()
+        {
+            self.live_bytes -= u64::from(size);
             self.first_live_index += 1;
         }
         self.first_live_index = self.first_live_index.max(at.index + 1);

@@ -48,6 +48,16 @@ struct RebuildTarget {
     previous_log_end: u64,
 }
 
+/// The end of one step of copying.
+enum CopyOutcome {
+    /// The step's time is over, and entries are left.
+    Paused,
+    /// The new database has all entries.
+    CaughtUp,
+    /// The new database cannot be written.
+    WriteFailed(io::Error),
+}
+
 impl Rebuild {
     pub(super) fn new(thresholds: RebuildThresholds) -> Self {
         Self {
@@ -96,28 +106,44 @@ impl SledEngine {
         }
     }
 
-    /// Performs one step of the rebuild in progress, and returns whether work remains. A step ends in one of four
-    /// ways:
+    /// Performs one step of the rebuild in progress, and returns whether work remains.
     ///
-    /// - It pauses with entries left to copy, and returns `true`.
-    /// - It copies the last entry and switches to the new database. It returns `true` then too, because that database
-    ///   may contain purged entries that are still to be deleted.
-    /// - It cannot write the new database. The active one is unharmed, so it abandons the rebuild and returns
-    ///   `false`.
-    /// - It cannot sync or read the active database, or the switch fails. Only these errors are returned.
+    /// A failure to write the new database only abandons the rebuild, because the active one is unharmed.
     fn continue_rebuild(&mut self) -> io::Result<bool> {
         self.sync()?;
         // The target is put back only if this step pauses.
         let Some(mut target) = self.rebuild.target.take() else {
             return Ok(false);
         };
+        let copied = match self.copy_entries(&mut target)? {
+            CopyOutcome::Paused => {
+                target.previous_log_end = self.next_index();
+                self.rebuild.target = Some(target);
+                return Ok(true);
+            }
+            // Nothing is written between this and the switch: both belong to this thread.
+            CopyOutcome::CaughtUp => self.finish_copy(&mut target),
+            CopyOutcome::WriteFailed(error) => Err(error),
+        };
+        if let Err(error) = copied {
+            drop(target);
+            self.abandon_rebuild(&error);
+            return Ok(false);
+        }
+        active_db::commit_switch(&self.dir)?;
+        self.switch_to(target)?;
+        // The new database may contain purged entries that are still to be deleted.
+        Ok(true)
+    }
+
+    /// Copies entries for the time of one step. An `Err` means that the active log cannot be read, which is fatal.
+    fn copy_entries(&self, target: &mut RebuildTarget) -> io::Result<CopyOutcome> {
         let started_at = Instant::now();
         // Copy at least as many entries as were appended since the last step, or a busy log would never be caught up
         // with.
         let n_appended = self.next_index().saturating_sub(target.previous_log_end);
         let earliest_pause_index = target.next_index_to_copy + n_appended;
         while target.next_index_to_copy < self.next_index() {
-            // A read error concerns the active log, so it is fatal.
             let range = target.next_index_to_copy..self.next_index();
             let records = self.reader().read(range, READ_BYTES)?;
             let Some(last) = records.last().map(|record| record.at.index) else {
@@ -126,28 +152,16 @@ impl SledEngine {
             };
             let copied = target.engine.append(&records);
             if let Err(error) = copied.and_then(|()| target.engine.sync()) {
-                drop(target);
-                self.abandon_rebuild(&error);
-                return Ok(false);
+                return Ok(CopyOutcome::WriteFailed(error));
             }
             target.next_index_to_copy = last + 1;
             let may_pause = target.next_index_to_copy >= earliest_pause_index
                 && started_at.elapsed() >= STEP_TIME_MAX;
             if may_pause && target.next_index_to_copy < self.next_index() {
-                target.previous_log_end = self.next_index();
-                self.rebuild.target = Some(target);
-                return Ok(true);
+                return Ok(CopyOutcome::Paused);
             }
         }
-        // Nothing is written between this and the switch: both belong to this thread.
-        if let Err(error) = self.finish_copy(&mut target) {
-            drop(target);
-            self.abandon_rebuild(&error);
-            return Ok(false);
-        }
-        active_db::commit_switch(&self.dir)?;
-        self.switch_to(target)?;
-        Ok(true)
+        Ok(CopyOutcome::CaughtUp)
     }
 
     /// Whether the file has outgrown both thresholds, and no earlier rebuild delays the next one. A factor of 0 turns
