@@ -83,13 +83,101 @@ fn searchable_op<'a>(op: &'a Operation, values_read: &HashSet<u64>) -> Option<Op
     })
 }
 
-/// The start or the end of an operation. At equal times starts sort first, so that either order is
-/// possible.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct OpBoundary {
-    at_us: u64,
-    is_end: bool,
-    op_index: usize,
+/// A sequential order under construction.
+struct Search<'a> {
+    ops: &'a [Op<'a>],
+    /// The operations that are not in `order`.
+    timeline: Timeline,
+    order: Vec<AppliedOp>,
+    /// The operations of `order`, as a set.
+    applied: OpSet,
+    /// The value of the register after `order`.
+    value: Option<u64>,
+    /// Counts only operations with a known outcome; the others need not be applied.
+    n_unapplied: usize,
+    /// The cache: each pair of `applied` and `value` that was reached.
+    tried_states: HashSet<(OpSet, Option<u64>)>,
+}
+
+impl<'a> Search<'a> {
+    fn new(ops: &'a [Op<'a>]) -> Self {
+        Self {
+            ops,
+            timeline: Timeline::new(ops),
+            order: Vec::new(),
+            applied: OpSet::empty(ops.len()),
+            value: None,
+            n_unapplied: ops.iter().filter(|op| op.to_us.is_some()).count(),
+            tried_states: HashSet::new(),
+        }
+    }
+
+    fn run(mut self) -> SearchResult {
+        let mut place = self.timeline.next[HEAD];
+        // The operation that blocked the longest order so far is reported if no order is found.
+        let mut longest_order = 0;
+        let mut blocking_op: usize = 0;
+        let mut steps = 0;
+        while self.n_unapplied > 0 {
+            steps += 1;
+            if steps > STEPS_MAX {
+                return SearchResult::Undecided;
+            }
+            let boundary = self.timeline.boundaries[place];
+            if boundary.is_end && self.order.len() >= longest_order {
+                longest_order = self.order.len();
+                blocking_op = boundary.op_index;
+            }
+            let must_backtrack = place == HEAD || boundary.is_end;
+            if must_backtrack {
+                let Some(last) = self.order.pop() else {
+                    return SearchResult::NotLinearizable(self.ops[blocking_op].original.clone());
+                };
+                self.undo(&last);
+                place = self.timeline.next[last.place];
+            } else if self.try_apply(place) {
+                place = self.timeline.next[HEAD];
+            } else {
+                place = self.timeline.next[place];
+            }
+        }
+        SearchResult::Linearizable
+    }
+
+    /// Appends the operation that starts at `place` to the order. Returns `false` for a read of another value, and if
+    /// the resulting state was tried before.
+    fn try_apply(&mut self, place: usize) -> bool {
+        let op_index = self.timeline.boundaries[place].op_index;
+        let value_after = match self.ops[op_index].access {
+            Access::Write(written) => Some(written),
+            Access::Read(returned) if returned == self.value => self.value,
+            Access::Read(_) => return false,
+        };
+        self.applied.insert(op_index);
+        let is_new_state = self
+            .tried_states
+            .insert((self.applied.clone(), value_after));
+        if !is_new_state {
+            self.applied.remove(op_index);
+            return false;
+        }
+        self.order.push(AppliedOp {
+            place,
+            value_before: self.value,
+        });
+        self.value = value_after;
+        self.n_unapplied -= usize::from(self.ops[op_index].to_us.is_some());
+        self.timeline.unlink_op(place, op_index);
+        true
+    }
+
+    fn undo(&mut self, last: &AppliedOp) {
+        let op_index = self.timeline.boundaries[last.place].op_index;
+        self.applied.remove(op_index);
+        self.value = last.value_before;
+        self.n_unapplied += usize::from(self.ops[op_index].to_us.is_some());
+        self.timeline.relink_op(last.place, op_index);
+    }
 }
 
 /// An operation in the sequential order, with what is needed to undo it.
@@ -117,10 +205,18 @@ impl OpSet {
     }
 }
 
+/// The start or the end of an operation. At equal times starts sort first, so that either order is
+/// possible.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct OpBoundary {
+    at_us: u64,
+    is_end: bool,
+    op_index: usize,
+}
+
 /// Starts and ends in order of time, as a doubly linked list. A *place* is an index of `boundaries`, `next` and
 /// `prev`.
-struct Search<'a> {
-    ops: &'a [Op<'a>],
+struct Timeline {
     boundaries: Vec<OpBoundary>,
     next: Vec<usize>,
     prev: Vec<usize>,
@@ -128,8 +224,8 @@ struct Search<'a> {
     end_of: Vec<Option<usize>>,
 }
 
-impl<'a> Search<'a> {
-    fn new(ops: &'a [Op<'a>]) -> Self {
+impl Timeline {
+    fn new(ops: &[Op<'_>]) -> Self {
         let head = OpBoundary {
             at_us: 0,
             is_end: false,
@@ -157,79 +253,12 @@ impl<'a> Search<'a> {
         }
         let n = boundaries.len();
         Self {
-            ops,
             // The list is circular.
             next: (1..=n).map(|place| place % n).collect(),
             prev: (0..n).map(|place| (place + n - 1) % n).collect(),
             boundaries,
             end_of,
         }
-    }
-
-    fn run(mut self) -> SearchResult {
-        // Only operations with a known outcome must be applied.
-        let mut n_unapplied = self.ops.iter().filter(|op| op.to_us.is_some()).count();
-        let mut applied = OpSet::empty(self.ops.len());
-        // The cache: each set of applied operations that was tried, with the value of the register after it.
-        let mut tried_states: HashSet<(OpSet, Option<u64>)> = HashSet::new();
-        let mut order: Vec<AppliedOp> = Vec::new();
-        let mut value = None;
-        let mut place = self.next[HEAD];
-        // The operation that blocked the longest order so far is reported if no order is found.
-        let mut longest_order = 0;
-        let mut blocking_op: usize = 0;
-        let mut steps = 0;
-        while n_unapplied > 0 {
-            steps += 1;
-            if steps > STEPS_MAX {
-                return SearchResult::Undecided;
-            }
-            let OpBoundary {
-                op_index, is_end, ..
-            } = self.boundaries[place];
-            // At the end of the list, or of an operation that was not applied, backtrack.
-            if place == HEAD || is_end {
-                if is_end && order.len() >= longest_order {
-                    longest_order = order.len();
-                    blocking_op = op_index;
-                }
-                let Some(last_applied) = order.pop() else {
-                    return SearchResult::NotLinearizable(self.ops[blocking_op].original.clone());
-                };
-                let undone_op = self.boundaries[last_applied.place].op_index;
-                applied.remove(undone_op);
-                n_unapplied += usize::from(self.end_of[undone_op].is_some());
-                value = last_applied.value_before;
-                self.relink_op(last_applied.place, undone_op);
-                place = self.next[last_applied.place];
-                continue;
-            }
-            let value_after = match self.ops[op_index].access {
-                Access::Write(written) => Some(written),
-                Access::Read(returned) if returned == value => value,
-                // A read that returned another value cannot come next.
-                Access::Read(_) => {
-                    place = self.next[place];
-                    continue;
-                }
-            };
-            applied.insert(op_index);
-            let is_new_state = tried_states.insert((applied.clone(), value_after));
-            if is_new_state {
-                order.push(AppliedOp {
-                    place,
-                    value_before: value,
-                });
-                value = value_after;
-                n_unapplied -= usize::from(self.end_of[op_index].is_some());
-                self.unlink_op(place, op_index);
-                place = self.next[HEAD];
-            } else {
-                applied.remove(op_index);
-                place = self.next[place];
-            }
-        }
-        SearchResult::Linearizable
     }
 
     fn unlink_op(&mut self, place: usize, op_index: usize) {

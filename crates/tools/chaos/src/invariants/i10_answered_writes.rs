@@ -20,6 +20,82 @@ pub(super) fn check(history: &History) -> Verdict {
     verdict
 }
 
+fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
+    let writes = Writes::new(operations);
+    for read in operations {
+        let (RegisterCall::Read, OperationOutcome::Read { value, .. }) = (read.call, read.outcome)
+        else {
+            continue;
+        };
+        verdict.count_check();
+        let Some(newest) = writes.newest_acknowledged_before(read.from_us) else {
+            continue;
+        };
+        let master = read.master;
+        let stale_read = |returned: &str| {
+            format!(
+                "{key} = {} was acknowledged at {} us, but at {} us master {master} returned {returned}",
+                newest.value, newest.to_us, read.from_us
+            )
+        };
+        let Some(value) = value else {
+            verdict.add_violation(stale_read("nothing"));
+            continue;
+        };
+        match writes.end_by_value.get(&value) {
+            None => verdict.add_violation(format!(
+                "master {master} returned {key} = {value}, which was never written"
+            )),
+            Some(&to_us) if to_us < newest.from_us => {
+                verdict.add_violation(stale_read(&value.to_string()));
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// The writes to one register.
+struct Writes {
+    /// The time at which the write of each value ended. A write with an unknown outcome never ends.
+    end_by_value: BTreeMap<u64, u64>,
+    timeline: Vec<NewestWrite>,
+}
+
+impl Writes {
+    fn new(operations: &[&Operation]) -> Self {
+        let mut acknowledged = Vec::new();
+        let mut end_by_value = BTreeMap::new();
+        for operation in operations {
+            let RegisterCall::Write(value) = operation.call else {
+                continue;
+            };
+            match operation.outcome {
+                OperationOutcome::Written => {
+                    acknowledged.push(AcknowledgedWrite {
+                        value,
+                        from_us: operation.from_us,
+                        to_us: operation.to_us,
+                    });
+                    end_by_value.insert(value, operation.to_us);
+                }
+                OperationOutcome::Failed => {}
+                _ => {
+                    end_by_value.insert(value, u64::MAX);
+                }
+            }
+        }
+        Self {
+            end_by_value,
+            timeline: newest_writes(acknowledged),
+        }
+    }
+
+    fn newest_acknowledged_before(&self, at_us: u64) -> Option<AcknowledgedWrite> {
+        let n_before = self.timeline.partition_point(|entry| entry.at_us < at_us);
+        self.timeline[..n_before].last().map(|entry| entry.write)
+    }
+}
+
 #[derive(Clone, Copy)]
 struct AcknowledgedWrite {
     value: u64,
@@ -48,66 +124,6 @@ fn newest_writes(mut writes: Vec<AcknowledgedWrite>) -> Vec<NewestWrite> {
         });
     }
     timeline
-}
-
-fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
-    let mut acknowledged = Vec::new();
-    // The time at which the write of each value ended. A write with an unknown outcome never ends.
-    let mut end_by_value: BTreeMap<u64, u64> = BTreeMap::new();
-    for operation in operations {
-        let RegisterCall::Write(value) = operation.call else {
-            continue;
-        };
-        match operation.outcome {
-            OperationOutcome::Written => {
-                acknowledged.push(AcknowledgedWrite {
-                    value,
-                    from_us: operation.from_us,
-                    to_us: operation.to_us,
-                });
-                end_by_value.insert(value, operation.to_us);
-            }
-            OperationOutcome::Failed => {}
-            _ => {
-                end_by_value.insert(value, u64::MAX);
-            }
-        }
-    }
-    let timeline = newest_writes(acknowledged);
-    for read in operations {
-        let (RegisterCall::Read, OperationOutcome::Read { value, .. }) = (read.call, read.outcome)
-        else {
-            continue;
-        };
-        verdict.count_check();
-        let n_before = timeline.partition_point(|entry| entry.at_us < read.from_us);
-        let Some(newest_write) = timeline[..n_before].last().map(|entry| entry.write) else {
-            continue;
-        };
-        let newest = newest_write.value;
-        let master = read.master;
-        match value {
-            None => verdict.add_violation(format!(
-                "{key} = {newest} was acknowledged at {} us, but at {} us master {master} returned \
-                 nothing",
-                newest_write.to_us, read.from_us
-            )),
-            Some(value) => {
-                let to_us = end_by_value.get(&value).copied();
-                if to_us.is_none() {
-                    verdict.add_violation(format!(
-                        "master {master} returned {key} = {value}, which was never written"
-                    ));
-                } else if to_us.is_some_and(|to_us| to_us < newest_write.from_us) {
-                    verdict.add_violation(format!(
-                        "{key} = {newest} was acknowledged at {} us, but at {} us master {master} \
-                         returned {value}",
-                        newest_write.to_us, read.from_us
-                    ));
-                }
-            }
-        }
-    }
 }
 
 #[cfg(test)]
