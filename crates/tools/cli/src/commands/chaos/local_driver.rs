@@ -120,30 +120,16 @@ impl LocalDriver {
         let mut cluster = Cluster::new(&plan.scratch, &config)?;
 
         // The masters now have addresses, so the proxies can forward to them.
-        let master_links = (!raft_proxies.is_empty()).then(|| Arc::new(Links::default()));
-        if let Some(links) = &master_links {
-            for ((listener, _), master) in raft_proxies.into_iter().zip(&cluster.masters) {
-                let target = raft_address(master)?;
-                links.register_address(target.ip(), u64::from(master.id));
-                links.forward(listener, u64::from(master.id), target);
-            }
-        }
+        let master_links = start_raft_proxies(raft_proxies, &cluster)?;
         let agent_links = agent_proxies.start_forwarding(&cluster)?;
         let programs = Programs::for_plan(plan, &mut cluster)?;
         let disks = Disks::mount_all(plan, &cluster)?;
 
-        // Start the processes. The proxies identify a caller by its pid, so pids must be known before the first election.
-        for member in cluster.masters.iter_mut().chain(&mut cluster.agents) {
-            let pid = member.start()?;
-            let outgoing = match member.kind {
-                MemberKind::Master => &master_links,
-                MemberKind::Agent => &agent_links,
-                MemberKind::Discovery => &None,
-            };
-            if let Some(links) = outgoing {
-                links.register_pid(pid, u64::from(member.id));
-            }
-        }
+        start_members(
+            &mut cluster,
+            master_links.as_deref(),
+            agent_links.as_deref(),
+        )?;
         // A failure is returned only once the driver exists, which can stop the processes and unmount the disks.
         let ready = cluster.await_ready(&Http::default()).await;
         // The slots have consecutive HTTP ports.
@@ -279,6 +265,43 @@ impl LocalDriver {
             .map(|_| ())
             .with_context(|| format!("{member} is not running"))
     }
+}
+
+/// Lets each proxy, a listener with its port, forward to its master. `None` without proxies.
+fn start_raft_proxies(
+    proxies: Vec<(TcpListener, u16)>,
+    cluster: &Cluster,
+) -> anyhow::Result<Option<Arc<Links>>> {
+    if proxies.is_empty() {
+        return Ok(None);
+    }
+    let links = Arc::new(Links::default());
+    for ((listener, _), master) in proxies.into_iter().zip(&cluster.masters) {
+        let target = raft_address(master)?;
+        links.register_address(target.ip(), u64::from(master.id));
+        links.forward(listener, u64::from(master.id), target);
+    }
+    Ok(Some(links))
+}
+
+/// Starts the processes. The proxies identify a caller by its pid, so pids must be known before the first election.
+fn start_members(
+    cluster: &mut Cluster,
+    master_links: Option<&Links>,
+    agent_links: Option<&Links>,
+) -> anyhow::Result<()> {
+    for member in cluster.masters.iter_mut().chain(&mut cluster.agents) {
+        let pid = member.start()?;
+        let outgoing = match member.kind {
+            MemberKind::Master => master_links,
+            MemberKind::Agent => agent_links,
+            MemberKind::Discovery => None,
+        };
+        if let Some(links) = outgoing {
+            links.register_pid(pid, u64::from(member.id));
+        }
+    }
+    Ok(())
 }
 
 fn master_flags(plan: &RunPlan) -> Vec<String> {

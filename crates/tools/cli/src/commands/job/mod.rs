@@ -306,9 +306,9 @@ async fn follow_unless_detached(
     })?
 }
 
-/// Carries out a command that does not wait for runs. Each arm sends its requests and prints the response.
+/// Carries out a command that does not wait for runs.
 ///
-/// `JobClient::run` only fetches a run and starts nothing. Several arms call it first to resolve `latest` to an id.
+/// `JobClient::run` only fetches a run and starts nothing. Several commands call it first to resolve `latest` to an id.
 async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
     let connect = async |common: &QueryFlags| JobClient::connect(&common.masters).await;
     match command {
@@ -326,50 +326,16 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
             super::plan::show(&common, &file::read(&file)?.plan(&common.masters).await?)
         }
         JobCommand::Backfill(flags) => backfill::run(flags).await,
-        JobCommand::Pause { job, common } => {
-            let result = connect(&common)
-                .await?
-                .switch_schedules(&job, "pause")
-                .await?;
-            print_json_or_text(&common, &result, || report::pause(&result))
-        }
-        JobCommand::Resume { job, common } => {
-            let result = connect(&common)
-                .await?
-                .switch_schedules(&job, "resume")
-                .await?;
-            // `report::pause` describes the result of both pausing and resuming.
-            print_json_or_text(&common, &result, || report::pause(&result))
-        }
+        JobCommand::Pause { job, common } => switch_schedules(&job, "pause", &common).await,
+        JobCommand::Resume { job, common } => switch_schedules(&job, "resume", &common).await,
         JobCommand::List(common) => {
             let list = connect(&common).await?.list().await?;
             print_json_or_text(&common, &list, || report::list(&list))
         }
-        JobCommand::Status {
-            job,
-            run: None,
-            common,
-        } => {
-            let status = connect(&common).await?.status(&job).await?;
-            print_json_or_text(&common, &status, || report::status(&status))
-        }
-        JobCommand::Status {
-            job,
-            run: Some(run),
-            common,
-        } => {
-            let api = connect(&common).await?;
-            let run = api.run(&job, &run).await?;
-            let workflow = api.workflow(&job, &run.id).await?;
-            print_json_or_text(&common, &run, || match workflow.runs.len() {
-                1 => report::run(&run),
-                _ => format!(
-                    "{}\n\nits workflow:\n{}",
-                    report::run(&run),
-                    report::workflow(&workflow)
-                ),
-            })
-        }
+        JobCommand::Status { job, run, common } => match run {
+            Some(run) => show_run(&job, &run, &common).await,
+            None => show_job(&job, &common).await,
+        },
         JobCommand::History { job, limit, common } => {
             let history = connect(&common).await?.history(&job, limit).await?;
             print_json_or_text(&common, &history, || report::history(&history))
@@ -384,54 +350,16 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
             let api = JobClient::connect(&masters).await?;
             logs::show(&api, &api.run(&job, &run).await?, selection).await
         }
-        JobCommand::Stop {
-            job,
-            run: None,
-            common,
-        } => {
-            let stopped = connect(&common).await?.stop_all(&job).await?;
-            print_json_or_text(&common, &stopped, || match stopped.stopped {
-                0 => with_cluster_flag(format!(
-                    "{job} has no run to stop; 'regency job stop {job} latest' stops those that follow its last"
-                )),
-                n => format!("stopping {n} run(s) of {job}"),
-            })
-        }
-        JobCommand::Stop {
-            job,
-            run: Some(run),
-            common,
-        } => {
-            let api = connect(&common).await?;
-            let id = api.run(&job, &run).await?.id;
-            let workflow = api.post_run_action(&job, &id, "stop").await?;
-            print_json_or_text(&common, &workflow, || report::workflow(&workflow))
-        }
+        JobCommand::Stop { job, run, common } => match run {
+            Some(run) => stop_run(&job, &run, &common).await,
+            None => stop_all_runs(&job, &common).await,
+        },
         JobCommand::GiveUp {
             job,
             run,
             confirmation,
             common,
-        } => {
-            let api = connect(&common).await?;
-            let run = match run {
-                Some(run) => Some(api.run(&job, &run).await?.id),
-                None => None,
-            };
-            let subject = run
-                .as_ref()
-                .map_or_else(|| "every unknown run".to_owned(), |id| format!("run {id}"));
-            confirmation.confirm(&format!(
-                "Give up {subject} of {job}? It may be running or done, and would then run twice."
-            ))?;
-            let result = api.give_up(&job, run.as_deref()).await?;
-            print_json_or_text(&common, &result, || {
-                format!(
-                    "gave up {} run(s) of {job}; each may run twice",
-                    result.stopped
-                )
-            })
-        }
+        } => give_up(&job, run.as_deref(), confirmation, &common).await,
         JobCommand::StopOrphan { job, run, common } => {
             let path = path_below(&path_below(ORPHAN_RUNS, &job)?, &run)?;
             send_until_complete(&common, http::Method::DELETE, &path, None).await
@@ -456,6 +384,82 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
         }
         JobCommand::Run { .. } | JobCommand::Retry { .. } => unreachable!("these wait for runs"),
     }
+}
+
+async fn switch_schedules(job: &str, action: &str, common: &QueryFlags) -> anyhow::Result<()> {
+    let result = JobClient::connect(&common.masters)
+        .await?
+        .switch_schedules(job, action)
+        .await?;
+    print_json_or_text(common, &result, || report::pause(&result))
+}
+
+async fn show_job(job: &str, common: &QueryFlags) -> anyhow::Result<()> {
+    let status = JobClient::connect(&common.masters)
+        .await?
+        .status(job)
+        .await?;
+    print_json_or_text(common, &status, || report::status(&status))
+}
+
+async fn show_run(job: &str, run: &str, common: &QueryFlags) -> anyhow::Result<()> {
+    let api = JobClient::connect(&common.masters).await?;
+    let run = api.run(job, run).await?;
+    let workflow = api.workflow(job, &run.id).await?;
+    print_json_or_text(common, &run, || match workflow.runs.len() {
+        1 => report::run(&run),
+        _ => format!(
+            "{}\n\nits workflow:\n{}",
+            report::run(&run),
+            report::workflow(&workflow)
+        ),
+    })
+}
+
+async fn stop_all_runs(job: &str, common: &QueryFlags) -> anyhow::Result<()> {
+    let stopped = JobClient::connect(&common.masters)
+        .await?
+        .stop_all(job)
+        .await?;
+    print_json_or_text(common, &stopped, || match stopped.stopped {
+        0 => with_cluster_flag(format!(
+            "{job} has no run to stop; 'regency job stop {job} latest' stops those that follow its last"
+        )),
+        n => format!("stopping {n} run(s) of {job}"),
+    })
+}
+
+async fn stop_run(job: &str, run: &str, common: &QueryFlags) -> anyhow::Result<()> {
+    let api = JobClient::connect(&common.masters).await?;
+    let id = api.run(job, run).await?.id;
+    let workflow = api.post_run_action(job, &id, "stop").await?;
+    print_json_or_text(common, &workflow, || report::workflow(&workflow))
+}
+
+async fn give_up(
+    job: &str,
+    run: Option<&str>,
+    confirmation: ConfirmationFlags,
+    common: &QueryFlags,
+) -> anyhow::Result<()> {
+    let api = JobClient::connect(&common.masters).await?;
+    let run = match run {
+        Some(run) => Some(api.run(job, run).await?.id),
+        None => None,
+    };
+    let subject = run
+        .as_ref()
+        .map_or_else(|| "every unknown run".to_owned(), |id| format!("run {id}"));
+    confirmation.confirm(&format!(
+        "Give up {subject} of {job}? It may be running or done, and would then run twice."
+    ))?;
+    let result = api.give_up(job, run.as_deref()).await?;
+    print_json_or_text(common, &result, || {
+        format!(
+            "gave up {} run(s) of {job}; each may run twice",
+            result.stopped
+        )
+    })
 }
 
 /// Prints why the unfinished runs of a job wait.

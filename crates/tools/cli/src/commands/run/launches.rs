@@ -69,12 +69,7 @@ pub(super) struct TaskInstances {
     instances: Vec<Instance>,
     /// The exit status of the first instance that failed.
     first_failure_status: Option<u8>,
-    /// Processors and memory of the largest offer that was not enough.
-    largest_declined_offer: Option<(f64, f64)>,
-    /// An offer was not used because an instance is on that machine.
-    needs_another_host: bool,
-    /// An offer was large enough, but without the ports.
-    lacks_ports: bool,
+    shortfalls: OfferShortfalls,
     /// Nothing is launched any more.
     stopped: bool,
 }
@@ -97,9 +92,7 @@ impl TaskInstances {
             instances: instances.collect(),
             spec,
             first_failure_status: None,
-            largest_declined_offer: None,
-            lacks_ports: false,
-            needs_another_host: false,
+            shortfalls: OfferShortfalls::default(),
             stopped: false,
         }
     }
@@ -108,7 +101,7 @@ impl TaskInstances {
     pub(super) fn tasks_for_offer(&mut self, offer: &Offer) -> Vec<TaskInfo> {
         let mut remaining = RemainingResources::from_offered(offer.resources());
         let mut tasks = Vec::new();
-        self.needs_another_host |= !self.may_run_on(&offer.hostname);
+        self.shortfalls.needs_another_host |= !self.may_run_on(&offer.hostname);
         while !self.stopped && self.may_run_on(&offer.hostname) {
             let Some(instance) = self
                 .instances
@@ -118,20 +111,13 @@ impl TaskInstances {
                 break;
             };
             let Some(resources) = remaining.take(&self.spec.needs()) else {
-                // Remember the largest offer that was too small even for one instance, for `decline_reason`. Offers are
-                // compared by cpus first, and then by memory.
-                let offered = (remaining.amount("cpus"), remaining.amount("mem"));
-                let is_largest = self
-                    .largest_declined_offer
-                    .is_none_or(|largest| largest < offered);
-                let is_declined = tasks.is_empty();
-                if is_declined && is_largest {
-                    self.largest_declined_offer = Some(offered);
+                if tasks.is_empty() {
+                    self.shortfalls.record_too_small(&remaining);
                 }
                 break;
             };
             let Some(ports) = remaining.take_ports(self.spec.ports.iter().map(|it| it.host)) else {
-                self.lacks_ports = true;
+                self.shortfalls.lacks_ports = true;
                 break;
             };
             let (host_ports, port_resources): (Vec<_>, Vec<_>) = ports.into_iter().unzip();
@@ -273,6 +259,34 @@ impl TaskInstances {
 
     /// Returns the reason why no offer has been used so far; `None` if none was received.
     pub(super) fn decline_reason(&self) -> Option<String> {
+        self.shortfalls.describe(&self.spec)
+    }
+}
+
+/// The ways in which the offers so far fell short.
+#[derive(Debug, Default)]
+struct OfferShortfalls {
+    /// Processors and memory of the largest offer that was not enough.
+    largest_declined_offer: Option<(f64, f64)>,
+    /// An offer was not used because an instance is on that machine.
+    needs_another_host: bool,
+    /// An offer was large enough, but without the ports.
+    lacks_ports: bool,
+}
+
+impl OfferShortfalls {
+    /// Keeps the largest such offer, by cpus first and then by memory.
+    fn record_too_small(&mut self, offer: &RemainingResources) {
+        let offered = (offer.amount("cpus"), offer.amount("mem"));
+        if self
+            .largest_declined_offer
+            .is_none_or(|largest| largest < offered)
+        {
+            self.largest_declined_offer = Some(offered);
+        }
+    }
+
+    fn describe(&self, spec: &TaskSpec) -> Option<String> {
         if self.needs_another_host {
             let reason =
                 "hostname:UNIQUE needs another machine; those offered so far have an instance";
@@ -284,7 +298,7 @@ impl TaskInstances {
         let (cpus, mem) = self.largest_declined_offer?;
         Some(format!(
             "{} are needed; the largest offer has {cpus} cpus and {mem} MB (a quota of the role may limit it)",
-            self.spec.needs_text()
+            spec.needs_text()
         ))
     }
 }

@@ -17,7 +17,8 @@ use super::api::{MarathonClient, app_path};
 use super::app::App;
 use super::deployment_request::DeploymentRequest;
 use super::gate::GateFailure;
-use super::progress::{self, FailingVersion};
+use super::progress::DeploymentWatcher;
+use super::progress_printer::FailingVersion;
 use super::standstill::Standstill;
 use crate::commands::QueryFlags;
 use crate::commands::clusters::with_cluster_flag;
@@ -161,46 +162,68 @@ pub(crate) async fn await_all(
     // All deployments share one `--timeout`. The deadline is `None` if the timeout is too large to be represented.
     let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
     for (change, deployment) in started {
-        let mut paused = BTreeSet::new();
-        let mut outcome_word = success_word;
-        if !flags.detach {
+        let outcome = if flags.detach {
+            Outcome::Started
+        } else {
             let time_left = deadline.map_or(flags.timeout, |it| {
                 it.duration_since(tokio::time::Instant::now())
             });
             let standstill = await_one(api, change, deployment, flags, time_left).await?;
-            paused = standstill.paused;
             // These failures are of upgrades that this command did not ask for, so they do not fail it.
             for failure in &standstill.failures {
                 print_warning(failure)?;
             }
-            if change.is_scaling() && !standstill.failures.is_empty() {
-                // The app has its new count, but "deployed" would suggest that its upgrade succeeded too.
-                outcome_word = "scaled";
-            }
-            // "deployed" alone would be misleading if there was nothing to roll out, so a remark precedes it.
-            let will_report_deployed = outcome_word == DEPLOYED && paused.is_empty();
-            if will_report_deployed
-                && let Some(remark) = api
-                    .remark_if_nothing_deployed(&deployment.deployment_id)
-                    .await
-            {
-                writeln!(std::io::stderr(), "{remark}")?;
-            }
+            Outcome::after_wait(change, standstill, success_word)
+        };
+        print_outcome(api, deployment, flags, &outcome, &mut report).await?;
+        if let Outcome::Paused(apps) = outcome {
+            all_paused.extend(apps);
         }
-        print_outcome(api, deployment, flags, outcome_word, &paused, &mut report).await?;
-        all_paused.extend(paused);
     }
     Ok(all_paused)
+}
+
+enum Outcome<'a> {
+    /// The deployment was not awaited.
+    Started,
+    /// These apps wait at their canaries.
+    Paused(BTreeSet<String>),
+    /// With the word that reports it.
+    Succeeded(&'a str),
+}
+
+impl<'a> Outcome<'a> {
+    fn after_wait(
+        change: &DeploymentRequest,
+        standstill: Standstill,
+        success_word: &'a str,
+    ) -> Self {
+        if !standstill.paused.is_empty() {
+            Self::Paused(standstill.paused)
+        } else if change.is_scaling() && !standstill.failures.is_empty() {
+            // The app has its new count, but "deployed" would suggest that its upgrade succeeded too.
+            Self::Succeeded("scaled")
+        } else {
+            Self::Succeeded(success_word)
+        }
+    }
 }
 
 async fn print_outcome(
     api: &MarathonClient,
     deployment: &DeploymentResult<'_>,
     flags: &DeployFlags,
-    success_word: &str,
-    paused: &BTreeSet<String>,
+    outcome: &Outcome<'_>,
     report: &mut impl FnMut(Value) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
+    // "deployed" alone would be misleading if there was nothing to roll out.
+    if matches!(outcome, Outcome::Succeeded(DEPLOYED))
+        && let Some(remark) = api
+            .remark_if_nothing_deployed(&deployment.deployment_id)
+            .await
+    {
+        writeln!(std::io::stderr(), "{remark}")?;
+    }
     let id = deployment_name(&deployment.deployment_id);
     let version = if shows_short_ids() {
         api.short_version(deployment).await
@@ -212,30 +235,32 @@ async fn print_outcome(
         .unwrap_or_default();
     if flags.common.json {
         let mut result = json!(deployment);
-        if !paused.is_empty() {
-            result["paused"] = json!(paused);
+        if let Outcome::Paused(apps) = outcome {
+            result["paused"] = json!(apps);
         }
-        report(result)?;
-    } else if !paused.is_empty() {
-        paused.iter().try_for_each(|app| print_pause(app))?;
-    } else if flags.detach {
-        print(format!("deployment {id} started{version_suffix}"))?;
-    } else {
-        print(format!("{success_word}{version_suffix}"))?;
+        return report(result);
     }
-    Ok(())
+    match outcome {
+        Outcome::Started => print(format!("deployment {id} started{version_suffix}")),
+        Outcome::Paused(apps) => apps.iter().try_for_each(|app| print_pause(app)),
+        Outcome::Succeeded(word) => print(format!("{word}{version_suffix}")),
+    }
 }
 
 /// Waits until one deployment ends or stops at a gate. If a task made it fail, the end of its stderr is shown.
 async fn await_one(
     api: &MarathonClient,
     change: &DeploymentRequest,
-    deployment: &DeploymentResult<'_>,
+    deployment: &DeploymentResult<'static>,
     flags: &DeployFlags,
     time_left: Duration,
 ) -> anyhow::Result<Standstill> {
-    let waiting = progress::wait_for_completion(api, change, deployment);
-    let completion = tokio::time::timeout(time_left, waiting).await;
+    let watcher = DeploymentWatcher {
+        api,
+        change,
+        own_deployment: deployment,
+    };
+    let completion = tokio::time::timeout(time_left, watcher.wait_for_completion()).await;
     let completion = completion.ok().with_context(|| {
         let waited = humantime::format_duration(flags.timeout);
         format!("the deployment is still in progress after {waited}; 'regency service status APP' says why, and 'regency service rollback APP' undoes it")

@@ -1,9 +1,7 @@
 //! The output of the instances of an app or group: their selection, and following them through upgrades.
 //!
-//! An *instance* is a task of an app. With `--follow`, each has a *copy*: an async task that prints its output. The copy's
-//! *end signal* becomes true when the instance has ended.
-//!
-//! A *member* is an init step or sidecar of a task. If one made the task fail, its output is shown by default.
+//! An *instance* is a task of an app. A *member* is an init step or sidecar of a task. If one made the task fail, its
+//! output is shown by default.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -153,11 +151,36 @@ impl InstanceLogs<'_> {
     }
 
     /// Prints lines as they are written, until the apps are removed.
-    ///
-    /// It starts a copy for each current instance. It then polls the masters, to start copies for new instances and to
-    /// signal the copies of those that have ended. Each copy returns whether it could read all of its output.
     async fn follow(&self) -> anyhow::Result<()> {
         let mut instances = self.instances().await?;
+        let mut copies = self.start_copies(&instances)?;
+        while !self.is_removed(&instances).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            instances = self.instances().await?;
+            for (id, task) in &instances {
+                if !copies.end_signals.contains_key(id) {
+                    print_to_stderr(format!("--- {} was launched", short_id::task(id)))?;
+                    let has_ended = copies.add_end_signal(id, false);
+                    copies
+                        .running
+                        .spawn(self.output(task, None).copy(has_ended));
+                }
+            }
+            copies.signal_ends(&instances)?;
+            copies.collect_finished()?;
+            // If all copies have ended while instances still run, none can be read, for example because access is
+            // denied. The command then fails instead of waiting without output.
+            if copies.running.is_empty() && instances.values().any(|it| !it.has_ended()) {
+                ensure_all_readable(copies.n_unreadable)?;
+            }
+        }
+        copies.finish_all().await?;
+        print_to_stderr(format!("--- {} was removed", self.id))?;
+        ensure_all_readable(copies.n_unreadable)
+    }
+
+    /// Begins to follow the instances that existed before this command.
+    fn start_copies(&self, instances: &BTreeMap<String, Task>) -> anyhow::Result<OutputCopies> {
         let n_current = instances
             .values()
             .filter(|it| self.is_printed_at_start(it))
@@ -170,52 +193,18 @@ impl InstanceLogs<'_> {
         if n_current == 0 {
             print_to_stderr(format!("--- waiting for an instance of {}", self.id))?;
         }
-        let mut copies = JoinSet::new();
-        // The end signal of each known task, by task id. Tasks that are not printed have one too; otherwise the next
-        // poll would take them for new instances.
-        let mut end_signals = BTreeMap::new();
-        for (id, task) in &instances {
-            let (end_signal, has_ended) = watch::channel(task.has_ended());
+        let mut copies = OutputCopies::default();
+        for (id, task) in instances {
+            let has_ended = copies.add_end_signal(id, task.has_ended());
             if self.is_printed_at_start(task) {
                 // All output of a task that is still staging is new, so `--tail` must not cut it.
                 let tail = self.flags.tail.filter(|_| !task.is_staging());
-                copies.spawn(self.output(task, tail).copy(has_ended));
-            }
-            end_signals.insert(id.clone(), end_signal);
-        }
-        let mut n_unreadable = 0;
-        while !self.is_removed(&instances).await? {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            instances = self.instances().await?;
-            for (id, task) in &instances {
-                if !end_signals.contains_key(id) {
-                    print_to_stderr(format!("--- {} was launched", short_id::task(id)))?;
-                    let (end_signal, has_ended) = watch::channel(false);
-                    copies.spawn(self.output(task, None).copy(has_ended));
-                    end_signals.insert(id.clone(), end_signal);
-                }
-            }
-            signal_ends(&mut end_signals, &instances)?;
-            while let Some(joined_copy) = copies.try_join_next() {
-                let is_complete = joined_copy??;
-                n_unreadable += usize::from(!is_complete);
-            }
-            // If all copies have ended while instances still run, none can be read, for example because access is
-            // denied. The command then fails instead of waiting without output.
-            if copies.is_empty() && instances.values().any(|it| !it.has_ended()) {
-                ensure_all_readable(n_unreadable)?;
+                copies
+                    .running
+                    .spawn(self.output(task, tail).copy(has_ended));
             }
         }
-        // The apps have been removed. The remaining copies print what is left and then end.
-        for end_signal in end_signals.values() {
-            end_signal.send_replace(true);
-        }
-        while let Some(joined_copy) = copies.join_next().await {
-            let is_complete = joined_copy??;
-            n_unreadable += usize::from(!is_complete);
-        }
-        print_to_stderr(format!("--- {} was removed", self.id))?;
-        ensure_all_readable(n_unreadable)
+        Ok(copies)
     }
 
     async fn is_removed(&self, instances: &BTreeMap<String, Task>) -> anyhow::Result<bool> {
@@ -226,24 +215,60 @@ impl InstanceLogs<'_> {
     }
 }
 
-/// Signals and reports the tasks that have just ended, and drops those that the masters no longer list.
-fn signal_ends(
-    end_signals: &mut BTreeMap<String, watch::Sender<bool>>,
-    instances: &BTreeMap<String, Task>,
-) -> std::io::Result<()> {
-    for (id, end_signal) in end_signals.iter() {
-        let task = instances.get(id);
-        if task.is_some_and(|task| !task.has_ended()) {
-            continue;
-        }
-        let was_signaled = end_signal.send_replace(true);
-        if !was_signaled {
-            let state = task.map_or_else(|| "unknown".to_owned(), Task::state_name);
-            print_to_stderr(format!("--- {} has ended ({state})", short_id::task(id)))?;
-        }
+/// The async tasks of `--follow`, each of which prints the output of one instance.
+#[derive(Default)]
+struct OutputCopies {
+    /// By task id: true once the instance has ended. Instances that are not printed have one too; otherwise the next
+    /// poll would take them for new ones.
+    end_signals: BTreeMap<String, watch::Sender<bool>>,
+    /// Each returns whether it could read all of its output.
+    running: JoinSet<anyhow::Result<bool>>,
+    n_unreadable: usize,
+}
+
+impl OutputCopies {
+    fn add_end_signal(&mut self, id: &str, has_ended: bool) -> watch::Receiver<bool> {
+        let (sender, receiver) = watch::channel(has_ended);
+        self.end_signals.insert(id.to_owned(), sender);
+        receiver
     }
-    end_signals.retain(|id, _| instances.contains_key(id));
-    Ok(())
+
+    /// Signals and reports the tasks that have just ended, and drops those that the masters no longer list.
+    fn signal_ends(&mut self, instances: &BTreeMap<String, Task>) -> std::io::Result<()> {
+        for (id, end_signal) in &self.end_signals {
+            let task = instances.get(id);
+            if task.is_some_and(|task| !task.has_ended()) {
+                continue;
+            }
+            let was_signaled = end_signal.send_replace(true);
+            if !was_signaled {
+                let state = task.map_or_else(|| "unknown".to_owned(), Task::state_name);
+                print_to_stderr(format!("--- {} has ended ({state})", short_id::task(id)))?;
+            }
+        }
+        self.end_signals.retain(|id, _| instances.contains_key(id));
+        Ok(())
+    }
+
+    fn collect_finished(&mut self) -> anyhow::Result<()> {
+        while let Some(joined_copy) = self.running.try_join_next() {
+            let is_complete = joined_copy??;
+            self.n_unreadable += usize::from(!is_complete);
+        }
+        Ok(())
+    }
+
+    /// Lets each copy print what is left, and waits for it.
+    async fn finish_all(&mut self) -> anyhow::Result<()> {
+        for end_signal in self.end_signals.values() {
+            end_signal.send_replace(true);
+        }
+        while let Some(joined_copy) = self.running.join_next().await {
+            let is_complete = joined_copy??;
+            self.n_unreadable += usize::from(!is_complete);
+        }
+        Ok(())
+    }
 }
 
 fn ensure_all_readable(n_unreadable: usize) -> anyhow::Result<()> {

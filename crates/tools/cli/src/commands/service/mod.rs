@@ -14,6 +14,7 @@ mod list;
 pub(super) mod logs;
 mod parts;
 mod progress;
+mod progress_printer;
 mod rollback;
 mod standstill;
 mod status;

@@ -36,73 +36,105 @@ pub(super) async fn rollback_request(
         .await?
         .into_iter()
         .find(|it| it.affected_apps.contains(&absolute_id.as_str().into()));
-    // Without `--to`, a running deployment is what the user wants to take back, so the request may replace it without
-    // `--force`. If there is no deployment either, this command has to guess which version the user wants.
-    let is_target_guessed = to.is_none() && running.is_none();
-    let replaces_deployment = to.is_none() && running.is_some();
-    let version = match (to, running) {
-        (Some(version), _) => version,
-        (None, Some(running)) => {
-            let Some(version) = version_during_deployment(api, app, &absolute_id, &running).await?
-            else {
-                // There is no version for this app alone to return to, so the whole deployment is undone.
-                return Ok(DeploymentRequest::new(
-                    Method::DELETE,
-                    format!("/v2/deployments/{}", running.id),
-                    Value::Null,
-                ));
-            };
-            version
-        }
+    match (to, running) {
+        (Some(version), _) => request_for_version(api, app, version, VersionChoice::Definite).await,
+        (None, Some(running)) => request_during_deployment(api, app, &absolute_id, &running).await,
         (None, None) => {
-            // Masters of earlier releases name no rollback version.
-            let previous = api.versions(app).await?.into_iter().nth(1);
-            let named = api.app(app).await?.condition.rollback_version;
-            named
-                .map(String::from)
-                .or(previous)
-                .with_context(|| format!("{app} has no earlier version"))?
+            let version = guess_version(api, app).await?;
+            request_for_version(api, app, version, VersionChoice::Guessed).await
         }
-    };
-    let timestamp = resolve_and_announce_version(api, app, version, is_target_guessed).await?;
-    let mut change =
-        DeploymentRequest::new(Method::PUT, app_path(app), json!({"version": timestamp}));
-    change.replaces_deployment = replaces_deployment;
-    Ok(change)
+    }
 }
 
-/// The version that an app returns to while its deployment runs; `None` if the whole deployment must be undone.
-async fn version_during_deployment(
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum VersionChoice {
+    /// Named by `--to`, or implied by a running deployment.
+    Definite,
+    /// Refused if that version has failed before.
+    Guessed,
+}
+
+async fn guess_version(api: &MarathonClient, app: &str) -> anyhow::Result<String> {
+    // Masters of earlier releases name no rollback version.
+    let previous = api.versions(app).await?.into_iter().nth(1);
+    let named = api.app(app).await?.condition.rollback_version;
+    named
+        .map(String::from)
+        .or(previous)
+        .with_context(|| format!("{app} has no earlier version"))
+}
+
+async fn request_during_deployment(
     api: &MarathonClient,
     app: &str,
     absolute_id: &str,
     running: &DeploymentStatus<'_>,
-) -> anyhow::Result<Option<String>> {
-    if !removes_app(running, absolute_id) {
-        let condition = api.app(app).await?.condition;
-        // At a gate only this app returns, and the rest of its deployment goes on.
-        if condition.gate.is_some() {
-            let version = condition.rollback_version.map(String::from);
-            ensure!(
-                version.is_some(),
-                "{app} has no earlier version; apply it again, or remove it"
-            );
-            return Ok(version);
-        }
-    }
-    // While only old instances serve, the rollback version is preferred. Otherwise the caller would undo the
-    // deployment and so return to the version just before it, which may be broken too.
-    version_still_serving(api, app, running).await
+) -> anyhow::Result<DeploymentRequest> {
+    let version = if !removes_app(running, absolute_id)
+        && let Some(version) = rollback_version_if_at_gate(api, app).await?
+    {
+        // Only this app returns, and the rest of its deployment goes on.
+        version
+    } else if running.affected_apps.len() == 1
+        && let Some(version) = rollback_version_if_only_old_serve(api, app).await?
+    {
+        // An undo would return to the version just before the deployment, which may be broken too.
+        version
+    } else {
+        return Ok(undo_request(running));
+    };
+    let mut request = request_for_version(api, app, version, VersionChoice::Definite).await?;
+    // The running deployment is what the user wants to take back, so no `--force` is needed.
+    request.replaces_deployment = true;
+    Ok(request)
 }
 
-/// Prints the version that the app returns to, and returns its timestamp. `version` is a timestamp or a number such
-/// as `v3`. A guessed version is refused if it has failed before.
-async fn resolve_and_announce_version(
+async fn rollback_version_if_at_gate(
+    api: &MarathonClient,
+    app: &str,
+) -> anyhow::Result<Option<String>> {
+    let condition = api.app(app).await?.condition;
+    if condition.gate.is_none() {
+        return Ok(None);
+    }
+    ensure!(
+        condition.rollback_version.is_some(),
+        "{app} has no earlier version; apply it again, or remove it"
+    );
+    Ok(condition.rollback_version.map(String::from))
+}
+
+/// Fails if the app's deployment is itself a rollback.
+async fn rollback_version_if_only_old_serve(
+    api: &MarathonClient,
+    app: &str,
+) -> anyhow::Result<Option<String>> {
+    let Ok(App { condition, .. }) = api.app(app).await else {
+        return Ok(None);
+    };
+    ensure!(
+        condition.rollback_reason.is_none(),
+        "{app} is being rolled back already; for another version, use --to with --force"
+    );
+    let only_old_serve = condition.serving > 0 && condition.up_to_date == 0;
+    if !only_old_serve {
+        return Ok(None);
+    }
+    Ok(condition.rollback_version.map(String::from))
+}
+
+fn undo_request(running: &DeploymentStatus<'_>) -> DeploymentRequest {
+    let path = format!("/v2/deployments/{}", running.id);
+    DeploymentRequest::new(Method::DELETE, path, Value::Null)
+}
+
+/// Prints the version that the app returns to, and builds its PUT. `version` is a timestamp or a number such as `v3`.
+async fn request_for_version(
     api: &MarathonClient,
     app: &str,
     version: String,
-    is_target_guessed: bool,
-) -> anyhow::Result<String> {
+    choice: VersionChoice,
+) -> anyhow::Result<DeploymentRequest> {
     let history = match api.app(app).await {
         Ok(app) => api.history(&app).await?,
         // The app may have been removed, so the error is ignored. If it has another cause, the rollback request
@@ -126,40 +158,18 @@ async fn resolve_and_announce_version(
     );
     let name = target.map_or_else(|| version.clone(), AppVersion::name);
     let has_failed = target.is_some_and(|it| it.outcome == Some(VersionOutcome::Failed));
-    let needs_explicit_choice = is_target_guessed && has_failed;
+    let needs_explicit_choice = choice == VersionChoice::Guessed && has_failed;
     ensure!(
         !needs_explicit_choice,
         "no other version of {app} was stable; to return to {name} anyway, use --to"
     );
     writeln!(std::io::stderr(), "returning to version {name}")?;
-    Ok(target.map_or(version, |entry| entry.version.clone()))
+    let timestamp = target.map_or(version, |entry| entry.version.clone());
+    let body = json!({"version": timestamp});
+    Ok(DeploymentRequest::new(Method::PUT, app_path(app), body))
 }
 
 fn removes_app(deployment: &DeploymentStatus<'_>, absolute_id: &str) -> bool {
     let mut actions = deployment.steps.iter().flat_map(|step| &step.actions);
     actions.any(|action| action.app == absolute_id && action.is_stop())
-}
-
-/// The rollback version of an app that is alone in its deployment, while only old instances serve. Fails if such a
-/// deployment is itself a rollback.
-async fn version_still_serving(
-    api: &MarathonClient,
-    app: &str,
-    running: &DeploymentStatus<'_>,
-) -> anyhow::Result<Option<String>> {
-    if running.affected_apps.len() != 1 {
-        return Ok(None);
-    }
-    let Ok(App { condition, .. }) = api.app(app).await else {
-        return Ok(None);
-    };
-    ensure!(
-        condition.rollback_reason.is_none(),
-        "{app} is being rolled back already; for another version, use --to with --force"
-    );
-    let only_old_serve = condition.serving > 0 && condition.up_to_date == 0;
-    if !only_old_serve {
-        return Ok(None);
-    }
-    Ok(condition.rollback_version.map(String::from))
 }
