@@ -21,7 +21,10 @@ const CONCURRENT_LOOKUPS: usize = 4;
 
 /// Keeps [`State::resolved_hosts`] current. A name keeps its addresses while lookups fail. Never returns.
 pub(crate) async fn resolve(state: Arc<State>) {
-    let mut next_lookup_at = HashMap::<String, Instant>::new();
+    let mut resolver = Resolver {
+        state: &state,
+        next_lookup_at: HashMap::new(),
+    };
     loop {
         let table = state.wait_for_table(|_| true).await;
         // The end of the round compares this pointer with the newest one, to detect a change of the hosts.
@@ -29,48 +32,74 @@ pub(crate) async fn resolve(state: Arc<State>) {
         let names = host_names(&table);
         drop(table);
 
-        // Forget the names that no host has any more, then look up those that are new or due.
-        let in_use: HashSet<_> = names.iter().collect();
-        for (name, _) in next_lookup_at.extract_if(|name, _| !in_use.contains(name)) {
-            state.resolved_hosts.send_modify(|by_name| {
-                by_name.remove(&name);
-            });
-        }
-        let mut due_names = names;
-        due_names.retain(|name| {
-            next_lookup_at
-                .get(name)
-                .is_none_or(|at| *at <= Instant::now())
-        });
-        let mut lookups = stream::iter(due_names)
-            .map(lookup)
-            .buffer_unordered(CONCURRENT_LOOKUPS);
-        while let Some((name, result)) = lookups.next().await {
-            let interval = if result.is_ok() {
-                REFRESH_INTERVAL
-            } else {
-                RETRY_INTERVAL
-            };
-            let is_first_lookup = next_lookup_at
-                .insert(name.clone(), Instant::now() + interval)
-                .is_none();
-            match result {
-                Ok(addresses) => state.resolved_hosts.send_modify(|by_name| {
-                    by_name.insert(name, addresses);
-                }),
-                Err(error) if is_first_lookup => {
-                    tracing::warn!(?name, %error, "cannot resolve host name")
-                }
-                Err(error) => tracing::debug!(?name, %error, "cannot resolve host name"),
-            }
-        }
-        // Every name in use has been looked up by now, and so has an entry in `next_lookup_at`.
-        let n_unresolved = next_lookup_at.len() - state.resolved_hosts.borrow().len();
-        gauge!(UNRESOLVED_HOSTS).set(n_unresolved as f64);
+        resolver.forget_all_except(&names);
+        resolver.look_up_due(names).await;
+        gauge!(UNRESOLVED_HOSTS).set(resolver.n_unresolved() as f64);
 
         let changed = state.wait_for_table(|table| !Arc::ptr_eq(&table.hosts, &hosts_at_start));
         // The next round starts when the hosts change, or when failed lookups are due again.
         let _ = timeout(RETRY_INTERVAL, changed).await;
+    }
+}
+
+struct Resolver<'a> {
+    state: &'a State,
+    /// Has every name that was looked up, with or without success.
+    next_lookup_at: HashMap<String, Instant>,
+}
+
+impl Resolver<'_> {
+    fn forget_all_except(&mut self, names: &[String]) {
+        let in_use: HashSet<_> = names.iter().collect();
+        for (name, _) in self
+            .next_lookup_at
+            .extract_if(|name, _| !in_use.contains(name))
+        {
+            self.state.resolved_hosts.send_modify(|by_name| {
+                by_name.remove(&name);
+            });
+        }
+    }
+
+    async fn look_up_due(&mut self, mut names: Vec<String>) {
+        names.retain(|name| self.is_due(name));
+        let mut lookups = stream::iter(names)
+            .map(lookup)
+            .buffer_unordered(CONCURRENT_LOOKUPS);
+        while let Some((name, result)) = lookups.next().await {
+            self.record_lookup(name, result);
+        }
+    }
+
+    fn is_due(&self, name: &str) -> bool {
+        self.next_lookup_at
+            .get(name)
+            .is_none_or(|at| *at <= Instant::now())
+    }
+
+    fn record_lookup(&mut self, name: String, result: std::io::Result<Vec<IpAddr>>) {
+        let interval = if result.is_ok() {
+            REFRESH_INTERVAL
+        } else {
+            RETRY_INTERVAL
+        };
+        let is_first_lookup = self
+            .next_lookup_at
+            .insert(name.clone(), Instant::now() + interval)
+            .is_none();
+        match result {
+            Ok(addresses) => self.state.resolved_hosts.send_modify(|by_name| {
+                by_name.insert(name, addresses);
+            }),
+            Err(error) if is_first_lookup => {
+                tracing::warn!(?name, %error, "cannot resolve host name")
+            }
+            Err(error) => tracing::debug!(?name, %error, "cannot resolve host name"),
+        }
+    }
+
+    fn n_unresolved(&self) -> usize {
+        self.next_lookup_at.len() - self.state.resolved_hosts.borrow().len()
     }
 }
 
