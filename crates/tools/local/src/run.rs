@@ -64,6 +64,14 @@ enum Startup {
     Interrupted,
 }
 
+enum Settlement {
+    Done(accounts::DemoResult),
+    /// A signal cut the drain short.
+    Interrupted,
+    /// There is no demo framework, or the supervision has failed.
+    NotAttempted,
+}
+
 /// Starts the cluster, supervises it, and stops all processes in any case.
 ///
 /// The run ends when its time is over, or early on SIGINT, on SIGTERM, or when `cancelled` completes.
@@ -138,29 +146,21 @@ pub async fn run(
     supervisor.thaw();
     let seconds = started_at.elapsed().as_secs();
     monitor.state().ending = true;
-    // Errors are held back from here on, until the cluster is stopped. The settlement is `None` if there is no demo
-    // framework, if the supervision has failed, or if a signal cuts the drain short.
+    // Errors are held back from here on, until the cluster is stopped.
     let settlement = match (&supervision, demo) {
-        (Ok(planned_ending), Some(demo)) => {
-            // A Ctrl-C during the drain ends it immediately.
-            tokio::select! {
-                settlement = demo.settle(*planned_ending) => settlement.map(Some),
-                signal = stop_signal() => signal.map(|_| None).map_err(Into::into),
-            }
-        }
-        _ => Ok(None),
+        (Ok(planned_ending), Some(demo)) => demo.settle_unless_interrupted(*planned_ending).await,
+        _ => Ok(Settlement::NotAttempted),
     };
     // The live view stops first, so that its last frame shows the running cluster.
     drop(background);
     let stop_result = supervisor.cluster.stop().await;
     supervision?;
     stop_result?;
-    let demo_result = settlement?;
-    let was_settlement_interrupted = demo_result.is_none() && !options.no_demo;
-    let has_crashes = monitor.state().crashes > 0;
-    if was_settlement_interrupted && !has_crashes {
-        return Ok(Verdict::Clean);
-    }
+    let demo_result = match settlement? {
+        Settlement::Done(result) => Some(result),
+        Settlement::Interrupted if monitor.state().crashes == 0 => return Ok(Verdict::Clean),
+        Settlement::Interrupted | Settlement::NotAttempted => None,
+    };
     Ok(report_summary(&monitor, seconds, demo_result))
 }
 
@@ -234,6 +234,16 @@ impl RunningDemo {
             accounts,
             ledger,
         })
+    }
+
+    async fn settle_unless_interrupted(
+        self,
+        planned_ending: RunEnding,
+    ) -> anyhow::Result<Settlement> {
+        tokio::select! {
+            result = self.settle(planned_ending) => result.map(Settlement::Done),
+            signal = stop_signal() => signal.map(|_| Settlement::Interrupted).map_err(Into::into),
+        }
     }
 
     /// Stops launches, waits for open tasks, and settles the accounts.
