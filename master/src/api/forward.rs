@@ -64,9 +64,6 @@ pub(crate) struct Forwarder {
 /// Handles a request locally, or returns the leader's response.
 ///
 /// Each pass of the loop runs the local handler and, if that redirects, sends the request to the leader that it names.
-/// Another pass follows in two cases, each with its own time limit. If that master cannot be reached or no longer
-/// leads, the search for a leader continues for `LEADER_SEARCH_TIMEOUT`. If it is replaced while a repeatable request
-/// waits for its response, a new search begins, unless `ANSWER_TIMEOUT` has passed since the request was received.
 pub(crate) async fn to_leader(
     State(forwarder): State<Forwarder>,
     request: Request,
@@ -97,33 +94,9 @@ pub(crate) async fn to_leader(
         // handler may have waited for an election.
         let deadline =
             *search_deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
-        // A frozen leader never responds, so the wait ends when another master leads. If the request cannot be
-        // repeated, only the old leader's response can tell its outcome, so that gets a grace period.
-        let replaced = async {
-            if is_repeatable {
-                successor.wait_until_replaced(&leader).await
-            } else {
-                successor.wait_until_replaced_with_grace(&leader).await
-            }
-        };
-        let result = tokio::select! {
-            biased;
-            result = forwarder.send(&leader, &head, body.clone()) => result,
-            () = replaced => {
-                let may_resend = is_repeatable && received_at.elapsed() < ANSWER_TIMEOUT;
-                if !may_resend {
-                    return unknown_outcome(&leader, "another master leads now");
-                }
-                count_forwarded("repeated");
-                // The search for the new leader gets its full time.
-                search_deadline = None;
-                continue;
-            }
-        };
-        match result {
-            // That master is no longer the leader and did nothing, so the request is retried at the current leader.
-            Ok(leader_response) if leader_response.status() == StatusCode::TEMPORARY_REDIRECT => {}
-            Ok(leader_response) => {
+        let attempt = forwarder.attempt(&leader, &head, &body, is_repeatable, &mut successor);
+        match attempt.await {
+            AttemptOutcome::Answered(leader_response) => {
                 count_forwarded("answered");
                 let mut leader_response = leader_response
                     .map(|body| successor.fail_body_once_replaced(leader, Body::new(body)));
@@ -131,19 +104,35 @@ pub(crate) async fn to_leader(
                 CallName::copy(&local_response, &mut leader_response);
                 return leader_response;
             }
-            Err(error) if error.was_not_sent() || is_repeatable => {
-                tracing::debug!(%leader, %error, "cannot reach leader; looking for it again");
+            AttemptOutcome::Unknown(error) => return unknown_outcome(&leader, &error.to_string()),
+            AttemptOutcome::LeaderReplaced => {
+                let may_resend = is_repeatable && received_at.elapsed() < ANSWER_TIMEOUT;
+                if !may_resend {
+                    return unknown_outcome(&leader, "another master leads now");
+                }
+                count_forwarded("repeated");
+                // The search for the new leader gets its full time.
+                search_deadline = None;
             }
-            Err(error) => return unknown_outcome(&leader, &error.to_string()),
+            AttemptOutcome::SafeToRetry => {
+                if Instant::now() >= deadline {
+                    return leader_unreachable(&leader);
+                }
+                pause_before_retry(&mut successor, &leader, is_repeatable).await;
+            }
         }
-        if Instant::now() >= deadline {
-            count_forwarded("unreachable");
-            return unavailable(format!(
-                "the leader changes, or {leader} cannot be reached; try again"
-            ));
-        }
-        pause_before_retry(&mut successor, &leader, is_repeatable).await;
     }
+}
+
+/// The outcome of sending a request to the presumed leader once.
+enum AttemptOutcome {
+    Answered(Response<hyper::body::Incoming>),
+    /// The request cannot be repeated, and may have been carried out.
+    Unknown(RequestError),
+    /// Another master became the leader before a response arrived.
+    LeaderReplaced,
+    /// That master no longer leads or cannot be reached. It did nothing, or the request is repeatable.
+    SafeToRetry,
 }
 
 /// Pauses for [`RETRY_INTERVAL`]. For a repeatable request, the pause ends early when a new leader is elected.
@@ -165,6 +154,13 @@ fn unknown_outcome(leader: &str, reason: &str) -> Response<Body> {
     count_forwarded("unknown");
     unavailable(format!(
         "no answer from the leader at {leader}; the request may have been carried out: {reason}"
+    ))
+}
+
+fn leader_unreachable(leader: &str) -> Response<Body> {
+    count_forwarded("unreachable");
+    unavailable(format!(
+        "the leader changes, or {leader} cannot be reached; try again"
     ))
 }
 
@@ -210,6 +206,41 @@ impl Forwarder {
             *client = client.with_own_connections();
         }
         client.clone()
+    }
+
+    async fn attempt(
+        &self,
+        leader: &str,
+        head: &Parts,
+        body: &Bytes,
+        is_repeatable: bool,
+        successor: &mut SuccessorWatch,
+    ) -> AttemptOutcome {
+        // A frozen leader never responds, so the wait ends when another master leads. If the request cannot be
+        // repeated, only the old leader's response can tell its outcome, so that gets a grace period.
+        let replaced = async {
+            if is_repeatable {
+                successor.wait_until_replaced(leader).await
+            } else {
+                successor.wait_until_replaced_with_grace(leader).await
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = self.send(leader, head, body.clone()) => result,
+            () = replaced => return AttemptOutcome::LeaderReplaced,
+        };
+        match result {
+            Ok(response) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
+                AttemptOutcome::SafeToRetry
+            }
+            Ok(response) => AttemptOutcome::Answered(response),
+            Err(error) if error.was_not_sent() || is_repeatable => {
+                tracing::debug!(%leader, %error, "cannot reach leader; looking for it again");
+                AttemptOutcome::SafeToRetry
+            }
+            Err(error) => AttemptOutcome::Unknown(error),
+        }
     }
 
     async fn send(

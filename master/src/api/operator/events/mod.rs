@@ -12,10 +12,10 @@
 //!
 //! Without the header the stream is as in Mesos.
 //!
-//! The *hub* turns applied entries into events, keeps the recent ones, and queues them for each subscriber. The task
-//! that feeds it, `follow_log`, also feeds the cluster stats, the events of services, and the audit and event logs.
+//! The *hub* turns applied entries into events, keeps the recent ones, and queues them for each subscriber.
 
 mod hub;
+mod log_feed;
 mod queue;
 
 use std::sync::Arc;
@@ -27,12 +27,12 @@ use axum::http::{Extensions, HeaderMap, Response, StatusCode, Version};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use regency_wire::ContentType;
-use tokio::time::MissedTickBehavior;
 
 pub use crate::query::event_position::{EventPosition, ParsePositionError};
 pub use hub::{EventHub, EventLimits};
+pub(crate) use log_feed::follow_log;
 
-use self::hub::{CloseReason, StreamFormat, Subscription};
+use self::hub::{StreamFormat, Subscription};
 use super::authorized::Operator;
 use super::consistency::{self, MIN_INDEX_WAIT_MAX};
 use super::error::OperatorError;
@@ -41,9 +41,6 @@ use super::reply::{ok_with_body, with_index};
 use super::{LeaderLocation, OperatorContext, Unavailable};
 use crate::access::view_filter::ViewFilter;
 use crate::api::read_pool::spawn_on_read_pool;
-use crate::context::{CurrentLeader, MasterContext};
-use crate::event_log::{audit_records, state_changes};
-use crate::metrics::mesos::count_operations;
 use crate::query::v1::events::{heartbeat, subscribed};
 
 /// Request header: the position after which the stream resumes.
@@ -51,8 +48,6 @@ pub const AFTER_HEADER: &str = "x-regency-after";
 
 /// Interval of heartbeats, as announced in SUBSCRIBED.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
-/// Applied entries that may wait to be published. On overflow, all subscribers must start again.
-const ENTRIES_WAITING_MAX: usize = 16 * 1024;
 
 /// Marks a response that never ends. It is not compressed, because a compressor holds back small writes.
 #[derive(Debug, Clone, Copy)]
@@ -173,62 +168,6 @@ fn parse_resume_position(
         OperatorError::Malformed(format!("'{name}' is '{text}': {error}"))
     };
     text.parse().map(Some).map_err(malformed)
-}
-
-/// Passes every entry applied here to the hub, the cluster stats and the services, until this master stops.
-pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
-    let mut entries = cx.consensus.entries(ENTRIES_WAITING_MAX);
-    // Each consumer starts from the current state. Its method `follow` advances it to the state that it is given.
-    let applied = cx.consensus.state().get();
-    hub.reset_after_gap(applied.index, applied.state.clone());
-    cx.stats.follow(&applied.state);
-    let follows_previous_entry = false;
-    cx.services
-        .feed
-        .follow(applied.index, &applied.state, follows_previous_entry);
-    audit_records::log_recovered(&applied.state);
-    let mut last_index = applied.index;
-    let mut last_state = applied.state.clone();
-    // Otherwise the initial state would stay in memory for as long as the loop runs.
-    drop(applied);
-    let mut tick = tokio::time::interval(HEARTBEAT_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            entry = entries.recv() => {
-                let Some(entry) = entry else { return };
-                // The channel was opened before the initial state was read, so that state may include this entry.
-                if entry.index <= last_index {
-                    continue;
-                }
-                count_operations(&entry.operations);
-                cx.stats.follow(&entry.state);
-                cx.services.feed.follow(entry.index, &entry.state, entry.follows);
-                let previous_state = std::mem::replace(&mut last_state, entry.state.clone());
-                audit_records::log(&previous_state, &entry.state);
-                // `follows` means that no entry was skipped since the last one received. The first entry lacks that
-                // mark even if it continues the state that was read above, so the index is compared too.
-                let has_no_gap = entry.follows || entry.index == last_index + 1;
-                if has_no_gap {
-                    let is_leader = cx.leader_for_reads().is_some();
-                    if is_leader {
-                        state_changes::log(&previous_state, &entry.state);
-                    }
-                    hub.apply(entry.index, entry.state);
-                } else {
-                    hub.reset_after_gap(entry.index, entry.state);
-                }
-                last_index = entry.index;
-            }
-            _ = tick.tick() => match cx.leader() {
-                // This master is the leader, but waits for a majority to confirm that. The streams stay open.
-                CurrentLeader::Nowhere if cx.gate.is_in_doubt() => {}
-                // Without a leader, an open stream would look like a cluster in which nothing happens.
-                CurrentLeader::Nowhere => hub.close(CloseReason::NoLeader),
-                CurrentLeader::Here(_) | CurrentLeader::There(_) => hub.heartbeat(),
-            }
-        }
-    }
 }
 
 #[cfg(test)]
