@@ -127,12 +127,7 @@ impl ElectionTimer {
             is_sole_voter,
         } = self.voter_status();
         if state == ServerState::Leader {
-            self.wait = ElectionWait::default();
-            self.evidence.set_leader_silence(Duration::ZERO);
-            let last_quorum_ack = self.raft.data_metrics().borrow_watched().last_quorum_acked;
-            if last_quorum_ack.is_some() {
-                self.set_failed_campaigns(0);
-            }
+            self.reset_while_leading();
             return None;
         }
         self.update_wait(vote, tick);
@@ -154,6 +149,15 @@ impl ElectionTimer {
         match self.probe_or_start_fast_election() {
             Some(until_fast_step) => Some(until_campaign.min(until_fast_step)),
             None => Some(until_campaign),
+        }
+    }
+
+    fn reset_while_leading(&mut self) {
+        self.wait = ElectionWait::default();
+        self.evidence.set_leader_silence(Duration::ZERO);
+        let last_quorum_ack = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+        if last_quorum_ack.is_some() {
+            self.set_failed_campaigns(0);
         }
     }
 
@@ -180,10 +184,7 @@ impl ElectionTimer {
         let longest_gap = self.contact.take_longest_gap();
         let new_silence = if self.wait.vote != Some(vote) {
             // The vote changed at an unknown moment of this tick, so none of the tick counts as silence.
-            if self.term_ended_without_contact(vote, last_contact) {
-                self.set_failed_campaigns(self.failed_campaigns.saturating_add(1));
-            }
-            self.restart_wait(vote, last_contact);
+            self.restart_after_new_vote(vote, last_contact);
             TickDurations::ZERO
         } else if self.wait.last_contact != last_contact {
             // The leader made contact during this tick, so only the time since that contact counts.
@@ -192,9 +193,7 @@ impl ElectionTimer {
                 let listened_before_contact = tick.listened.saturating_sub(since_contact);
                 self.note_heartbeat_delay(listened_before_contact, longest_gap);
             }
-            self.set_failed_campaigns(0);
-            self.restart_wait(vote, last_contact);
-            self.wait.leader_made_contact = vote.committed;
+            self.restart_after_contact(vote, last_contact);
             tick.at_most(since_contact)
         } else {
             tick
@@ -203,6 +202,19 @@ impl ElectionTimer {
         self.wait.listened_silence.extend(new_silence.listened);
         self.poll_probe_response();
         self.evidence.set_leader_silence(self.wait.awake_silence);
+    }
+
+    fn restart_after_new_vote(&mut self, vote: Vote, last_contact: Option<Instant>) {
+        if self.term_ended_without_contact(vote, last_contact) {
+            self.set_failed_campaigns(self.failed_campaigns.saturating_add(1));
+        }
+        self.restart_wait(vote, last_contact);
+    }
+
+    fn restart_after_contact(&mut self, vote: Vote, last_contact: Option<Instant>) {
+        self.set_failed_campaigns(0);
+        self.restart_wait(vote, last_contact);
+        self.wait.leader_made_contact = vote.committed;
     }
 
     fn term_ended_without_contact(&self, new_vote: Vote, last_contact: Option<Instant>) -> bool {
@@ -330,19 +342,14 @@ impl ElectionTimer {
 
     /// Starts an ordinary election with a pre-vote, which asks the voters without raising the term.
     ///
-    /// openraft's lease is fixed at the ceiling of the timing, so it can outlast the lease of this timer. Until it ends
-    /// openraft starts no pre-vote, and `would_win` asks the voters instead.
+    /// openraft starts no pre-vote during its own lease, so `would_win` then asks the voters instead.
     fn spawn_ordinary_election(&self, vote: Vote) {
         let raft = self.raft.clone();
         let networks = self.networks.clone();
         let contact = Arc::clone(&self.contact);
         let last_contact = self.wait.last_contact;
-        let openraft_timing = self.timing.configured().ceiling();
-        // A leader that has restarted still reports the committed vote for itself, but openraft keeps no lease for it.
-        let follows_other_master =
-            vote.committed && vote.leader_id.voted_for != networks.gate.identity().member().node.0;
-        let has_openraft_lease =
-            follows_other_master && contact.lease_age() <= openraft_timing.election_max;
+        let pre_vote_timeout = self.timing.configured().ceiling().election_min;
+        let has_openraft_lease = self.has_openraft_lease(vote);
         // Unlike a fast election, an ordinary election includes the silent leader in its pre-vote.
         let excluded_voter = None;
         // A trigger fails only if the core has stopped.
@@ -351,21 +358,26 @@ impl ElectionTimer {
                 // The library's own pre-vote also learns of higher terms.
                 let with_pre_vote = true;
                 let _ = raft.trigger().elect(with_pre_vote).await;
-            } else if would_win(
-                &raft,
-                &networks,
-                vote,
-                excluded_voter,
-                openraft_timing.election_min,
-            )
-            .await
-                && contact.last_contact() == last_contact
-                && raft.server_metrics().borrow_watched().vote == vote
-            {
-                // The pre-vote was won, and neither a contact nor another election came in between.
+                return;
+            }
+            if !would_win(&raft, &networks, vote, excluded_voter, pre_vote_timeout).await {
+                return;
+            }
+            let is_pre_vote_current = contact.last_contact() == last_contact
+                && raft.server_metrics().borrow_watched().vote == vote;
+            if is_pre_vote_current {
                 let with_pre_vote = false;
                 let _ = raft.trigger().elect(with_pre_vote).await;
             }
         });
+    }
+
+    /// openraft's lease is fixed at the ceiling of the timing, so it can outlast the lease of this timer.
+    fn has_openraft_lease(&self, vote: Vote) -> bool {
+        let lease = self.timing.configured().ceiling().election_max;
+        let own = self.networks.gate.identity().member().node;
+        // A leader that has restarted still reports the committed vote for itself, but openraft keeps no lease for it.
+        let follows_other_master = vote.committed && vote.leader_id.voted_for != own.0;
+        follows_other_master && self.contact.lease_age() <= lease
     }
 }

@@ -131,37 +131,43 @@ impl PeerProbe {
     /// Probes all other members concurrently, and drops the records of former members.
     async fn probe_all(&self) {
         let others = self.other_members();
-        // First forget the mismatched settings and the addresses of masters that have left the cluster.
-        let former_members = self.mismatches.timing.remove_former_members(&others);
+        self.forget_former_members(&others);
+        let probes = others
+            .iter()
+            .map(|(member, info)| self.probe_and_record(*member, info));
+        futures::future::join_all(probes).await;
+        self.peer_statuses
+            .retain(|node| others.keys().any(|other| other.node == *node));
+    }
+
+    /// Drops the mismatched settings and the addresses of masters that have left the cluster.
+    fn forget_former_members(&self, others: &BTreeMap<Member, MemberInfo>) {
+        let former_members = self.mismatches.timing.remove_former_members(others);
         for node in former_members {
             let differs = false;
             metrics::timing_differs(node, differs);
         }
         self.mismatches
             .state_hash_every_entries
-            .remove_former_members(&others);
+            .remove_former_members(others);
         self.networks
             .peers
             .addresses
             .retain(|member| *member == self.own || others.contains_key(member));
-        // Then probe the current members, and record each response or its absence.
-        let probes = others.iter().map(|(member, info)| async move {
-            match self.probe_member(*member, info).await {
-                Some(response) => {
-                    self.record_response(*member, &response);
-                    if !self.leads() {
-                        let peers = &self.networks.peers;
-                        let address = peers.raft_address(member.node, info);
-                        // Opens the connections for a campaign now, so that a failover waits for no handshake.
-                        connect_ahead(peers, self.own, member.node, &address, PROBE_TIMEOUT).await;
-                    }
-                }
-                None => self.peer_statuses.note_missed_probe(member.node),
-            }
-        });
-        futures::future::join_all(probes).await;
-        self.peer_statuses
-            .retain(|node| others.keys().any(|other| other.node == *node));
+    }
+
+    async fn probe_and_record(&self, member: Member, info: &MemberInfo) {
+        let Some(response) = self.probe_member(member, info).await else {
+            self.peer_statuses.note_missed_probe(member.node);
+            return;
+        };
+        self.record_response(member, &response);
+        if !self.leads() {
+            let peers = &self.networks.peers;
+            let address = peers.raft_address(member.node, info);
+            // Opens the connections for a campaign now, so that a failover waits for no handshake.
+            connect_ahead(peers, self.own, member.node, &address, PROBE_TIMEOUT).await;
+        }
     }
 
     /// Probes a member at its last known address, then at its other candidate addresses.
@@ -267,35 +273,42 @@ impl PeerProbe {
             self.listens_on_advertised_ports,
             response,
         );
-        // A member may respond at one address while it advertises another. `advertised_to_probe` returns the
-        // advertised address only if a second probe is needed to find out whether that address works too.
-        match addresses.advertised_to_probe(member, response, address) {
-            // The member has just responded at its advertised address, so that needs no second probe.
-            None if response.raft_address == address => {
+        self.check_advertised_address(member, address, response)
+            .await;
+    }
+
+    /// Records whether a member that has responded at `address` is reachable at the address that it advertises.
+    async fn check_advertised_address(
+        &self,
+        member: Member,
+        address: &str,
+        response: &proto::IdentifyResponse,
+    ) {
+        let addresses = &self.networks.peers.addresses;
+        let Some(advertised_address) = addresses.advertised_to_probe(member, response, address)
+        else {
+            // The advertised address is the one that has just responded, is invalid, or was probed recently.
+            if response.raft_address == address {
                 let is_reachable = true;
-                addresses.note_advertised(member, response, is_reachable)
+                addresses.note_advertised(member, response, is_reachable);
             }
-            // The advertised address is invalid, or was probed recently.
-            None => {}
-            Some(advertised_address) => {
-                let result = self.probe_unverified(member, &advertised_address).await;
-                // Warn only if this address was not already known to be unreachable.
-                if let Err(error) = &result
-                    && addresses.unreachable_advertised(member).as_ref()
-                        != Some(&advertised_address)
-                {
-                    tracing::warn!(
-                        peer = %member.node,
-                        address = address,
-                        wrong_address = advertised_address,
-                        why = error.to_string(),
-                        "a member does not answer at the address that it advertises; correct its own entry in \
-                         its --peers"
-                    );
-                }
-                addresses.note_advertised(member, response, result.is_ok());
-            }
+            return;
+        };
+        let result = self.probe_unverified(member, &advertised_address).await;
+        // Warn only if this address was not already known to be unreachable.
+        if let Err(error) = &result
+            && addresses.unreachable_advertised(member).as_ref() != Some(&advertised_address)
+        {
+            tracing::warn!(
+                peer = %member.node,
+                address = address,
+                wrong_address = advertised_address,
+                why = error.to_string(),
+                "a member does not answer at the address that it advertises; correct its own entry in \
+                 its --peers"
+            );
         }
+        addresses.note_advertised(member, response, result.is_ok());
     }
 
     fn record_response(&self, member: Member, response: &proto::IdentifyResponse) {

@@ -8,14 +8,14 @@
 //! Each uninterrupted period in which the master is published as leader is a *session*. A term can have several
 //! sessions, if an unfit leader recovers before another master is elected.
 //!
-//! The task can also end a term itself, in two ways. It transfers leadership to another master when the leader's disk
-//! is stalled or low on space. It halts the master after a fatal error, or if the data directory turns out to have been
-//! rolled back to an older copy.
+//! The task halts the master after a fatal error, or if its data directory was rolled back to an older copy.
+
+mod disk_transfer;
 
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -27,11 +27,11 @@ use regency_telemetry::ClusterEvent;
 use regency_types::{NodeId, Term};
 use tokio::sync::watch;
 
+use self::disk_transfer::DiskTransfers;
 use super::begin_term::BeginTermError;
 use super::peer_status::PeerStatuses;
 use super::session::{Session, TermStart};
 use super::takeover::{ElectionObservation, Takeover, TakeoverObserver};
-use super::transfer_target::{has_follower_ahead, transfer_target};
 use crate::adaptive_timing::AdaptiveTiming;
 use crate::data_dir::identity::Identity;
 use crate::health::{UnfitReason, Vitals, last_quorum_ack};
@@ -42,9 +42,6 @@ use crate::server_changes::ServerChanges;
 use crate::state::{AppliedState, Raft};
 use crate::types::StoredMembership;
 use crate::uptime::now;
-
-/// Interval at which a leader that is low on disk space tries to transfer leadership.
-const LOW_DISK_TRANSFER_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The task that follows the Raft core and publishes this master's leadership.
 pub(crate) struct TermTask {
@@ -86,84 +83,92 @@ impl CoreView {
     }
 }
 
-/// The past attempts to transfer leadership because of the disk, which limit further attempts and their log messages.
-#[derive(Default)]
-struct DiskTransfers {
-    /// The last term in which a disk stall led to a transfer.
-    transferred_term: u64,
-    /// The last term in which a disk stall found no transfer target.
-    no_target_term: u64,
-    /// The earliest time for the next attempt because of low disk space.
-    next_attempt_at: Option<Instant>,
-}
-
-impl DiskTransfers {
-    fn is_attempt_due(&self) -> bool {
-        self.next_attempt_at.is_none_or(|at| Instant::now() >= at)
-    }
-}
-
 /// Ends with the term begun, or with the reason why this master can begin none.
 type BeginTermFuture = Pin<Box<dyn Future<Output = Result<TermStart, BeginTermError>> + Send>>;
 
-/// A proposal of `BeginTerm` that is not applied yet.
-struct PendingBegin {
-    term: u64,
-    applied: BeginTermFuture,
+/// The steps from an election of this master to the start of its term.
+enum TermPhase {
+    NotElected,
+    /// `BeginTerm` is proposed, and not applied yet.
+    Beginning {
+        term: u64,
+        applied: BeginTermFuture,
+    },
+    Begun(TermStart),
+}
+
+impl TermPhase {
+    fn term(&self) -> Option<u64> {
+        match self {
+            Self::NotElected => None,
+            Self::Beginning { term, .. } => Some(*term),
+            Self::Begun(start) => Some(start.term),
+        }
+    }
+
+    fn term_start(&self) -> Option<TermStart> {
+        match self {
+            Self::Begun(start) => Some(*start),
+            Self::NotElected | Self::Beginning { .. } => None,
+        }
+    }
+
+    async fn wait_for_begin_term(&mut self) -> Result<TermStart, BeginTermError> {
+        match self {
+            Self::Beginning { applied, .. } => applied.as_mut().await,
+            Self::NotElected | Self::Begun(_) => std::future::pending().await,
+        }
+    }
+}
+
+/// This master's part in the latest election.
+struct ElectionProgress {
+    phase: TermPhase,
+    /// The metrics count at most one campaign in each term.
+    last_campaign_term: u64,
+    observer: TakeoverObserver,
+    /// Looked up at the election, because `BeginTerm` replaces it in the replicated state.
+    former_leader: Option<MasterName>,
+    /// Which master this one replaced, and why.
+    takeover: Option<Takeover>,
+}
+
+impl ElectionProgress {
+    fn new(own: NodeId, timing: &AdaptiveTiming) -> Self {
+        let message_delay_max = timing.configured().heartbeat;
+        let leader_silence_min = timing.configured().election_min;
+        Self {
+            phase: TermPhase::NotElected,
+            last_campaign_term: 0,
+            observer: TakeoverObserver::new(own, message_delay_max, leader_silence_min),
+            former_leader: None,
+            takeover: None,
+        }
+    }
+
+    fn note_term_begun(&mut self, start: TermStart) {
+        self.phase = TermPhase::Begun(start);
+        self.takeover = self
+            .observer
+            .takeover(self.former_leader.take(), Instant::now());
+    }
 }
 
 impl TermTask {
     /// Runs until the core stops or the master halts.
-    ///
-    /// Each pass of the loop samples the core, proposes `BeginTerm` if this master was just elected, publishes the
-    /// leadership and checks the disk. It then waits until the core changes, the timer ticks or `BeginTerm` is applied.
     pub(crate) async fn run(self) {
         let mut core_changes = self.server_changes.clone();
         // Leases expire and failures occur without a notification, so the task also polls.
-        let configured = self.timing.configured();
-        let mut tick = tokio::time::interval(configured.poll_interval());
+        let mut tick = tokio::time::interval(self.timing.configured().poll_interval());
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
 
-        // An election sets `pending_begin`. Once its entry is applied, `term_start` is set instead.
-        let mut pending_begin: Option<PendingBegin> = None;
-        let mut term_start: Option<TermStart> = None;
-        // The metrics count at most one campaign in each term.
-        let mut last_campaign_term = 0;
+        let mut election = ElectionProgress::new(self.master.node, &self.timing);
         let mut disk_transfers = DiskTransfers::default();
-
-        // A new leader publishes a *takeover*: which master it replaced, and why. The observer follows each election to
-        // find that out. It assumes that a leader's messages can still arrive for one heartbeat interval after its
-        // connection broke, and regards a leader as silent after the shortest election timeout.
-        let message_delay_max = configured.heartbeat;
-        let leader_silence_min = configured.election_min;
-        let mut observer =
-            TakeoverObserver::new(self.master.node, message_delay_max, leader_silence_min);
-        // The former leader is looked up at the election, because `BeginTerm` replaces it in the replicated state. It
-        // becomes part of the takeover once that entry is applied.
-        let mut former_leader = None;
-        let mut takeover = None;
         loop {
             let view = self.sample_core();
-            observer.observe(&self.observation(&view));
-            if view.campaigning && view.term > last_campaign_term {
-                last_campaign_term = view.term;
-                metrics::campaigned();
-            }
-            // Forget a term in which this master is no longer the elected leader.
-            term_start = term_start.filter(|start| view.is_elected_in(start.term));
-            pending_begin = pending_begin.filter(|pending| view.is_elected_in(pending.term));
-            let is_newly_elected = view.elected && term_start.is_none() && pending_begin.is_none();
-            if is_newly_elected {
-                former_leader = self.former_leader(&view, &observer);
-                pending_begin = Some(PendingBegin {
-                    term: view.term,
-                    applied: Box::pin(self.propose_begin_term(view.term)),
-                });
-            }
-            if term_start.is_some() {
-                observer.note_fitness(view.unfit_reason);
-            }
-            self.publish(&view, term_start, takeover.as_ref());
+            self.follow_election(&view, &mut election);
+            let term_start = election.phase.term_start();
+            self.publish(&view, term_start, election.takeover.as_ref());
             self.transfer_if_disk_is_unfit(&view, term_start, &mut disk_transfers);
 
             tokio::select! {
@@ -179,26 +184,44 @@ impl TermTask {
                         break;
                     }
                 }
-                result = wait_for_begin_term(&mut pending_begin) => {
-                    // A completed future must not be polled again.
-                    pending_begin = None;
-                    match result {
-                        Ok(start) => {
-                            term_start = Some(start);
-                            takeover = observer.takeover(former_leader.take(), Instant::now());
-                        }
-                        Err(error) => {
-                            self.halt_and_stop_core(error.to_string()).await;
-                            break;
-                        }
+                result = election.phase.wait_for_begin_term() => match result {
+                    Ok(start) => election.note_term_begun(start),
+                    Err(error) => {
+                        self.halt_and_stop_core(error.to_string()).await;
+                        break;
                     }
-                }
+                },
             }
         }
         if let Some(reason) = self.update_metrics_and_poll_fatal_error() {
             self.halt(reason);
         }
         self.publish_stop();
+    }
+
+    /// Brings `election` up to date with the core, and proposes `BeginTerm` if this master was just elected.
+    fn follow_election(&self, view: &CoreView, election: &mut ElectionProgress) {
+        election.observer.observe(&self.observation(view));
+        if view.campaigning && view.term > election.last_campaign_term {
+            election.last_campaign_term = view.term;
+            metrics::campaigned();
+        }
+        if let Some(term) = election.phase.term()
+            && !view.is_elected_in(term)
+        {
+            election.phase = TermPhase::NotElected;
+        }
+        match election.phase {
+            TermPhase::NotElected if view.elected => {
+                election.former_leader = self.former_leader(view, &election.observer);
+                election.phase = TermPhase::Beginning {
+                    term: view.term,
+                    applied: Box::pin(self.propose_begin_term(view.term)),
+                };
+            }
+            TermPhase::NotElected | TermPhase::Beginning { .. } => {}
+            TermPhase::Begun(_) => election.observer.note_fitness(view.unfit_reason),
+        }
     }
 
     fn publish_stop(&self) {
@@ -369,79 +392,6 @@ impl TermTask {
         metrics::leadership(next.term.0, next.is_leader());
     }
 
-    /// Tries to transfer leadership if this leader's disk is low on space or stalled.
-    fn transfer_if_disk_is_unfit(
-        &self,
-        view: &CoreView,
-        term_start: Option<TermStart>,
-        transfers: &mut DiskTransfers,
-    ) {
-        let is_disk_stalled =
-            view.elected && self.vitals.disk_stall() > self.timing.disk_stall_max();
-        let is_disk_low =
-            term_start.is_some() && !self.peer_statuses.has_disk_space(self.master.node);
-        if is_disk_low && transfers.is_attempt_due() {
-            transfers.next_attempt_at = Some(Instant::now() + LOW_DISK_TRANSFER_INTERVAL);
-            self.transfer_for_low_disk();
-        }
-        // Masters that share a disk stall together. So a leader that can still serve hands over only if a follower has
-        // written more of the log than it has.
-        let would_transfer_help = || view.unfit_reason.is_some() || has_follower_ahead(&self.raft);
-        let has_transferred_in_term = transfers.transferred_term == view.term;
-        if is_disk_stalled && !has_transferred_in_term && would_transfer_help() {
-            let is_new_stall = transfers.no_target_term != view.term;
-            let has_found_target = self.transfer_for_stalled_disk(is_new_stall);
-            if has_found_target {
-                transfers.transferred_term = view.term;
-            } else {
-                transfers.no_target_term = view.term;
-            }
-        }
-    }
-
-    /// Transfers leadership because the disk is stalled. Returns `false` if there is currently no transfer target.
-    /// `is_new_stall`: the stall has not been logged yet.
-    fn transfer_for_stalled_disk(&self, is_new_stall: bool) -> bool {
-        let target = transfer_target(&self.raft, &self.peer_statuses, &self.timing.in_force());
-        if is_new_stall || target.is_some() {
-            tracing::error!(
-                busy_ms = u64::try_from(self.vitals.disk_stall().as_millis()).unwrap_or(u64::MAX),
-                heir = target.map_or(0, |target| target.0),
-                "leader disk stalled; transferring leadership"
-            );
-        }
-        if let Some(target) = target {
-            self.hand_over(target);
-        }
-        target.is_some()
-    }
-
-    /// Transfers leadership to a voter with enough disk space, if there is one.
-    fn transfer_for_low_disk(&self) {
-        let target = transfer_target(&self.raft, &self.peer_statuses, &self.timing.in_force());
-        let Some(target) = target.filter(|target| self.peer_statuses.has_disk_space(*target))
-        else {
-            return;
-        };
-        let disk_space = self.peer_statuses.disk_space(self.master.node);
-        tracing::warn!(
-            heir = target.0,
-            missing_bytes = disk_space.map_or(0, |disk_space| disk_space.missing_bytes()),
-            "leader disk full; transferring leadership"
-        );
-        self.hand_over(target);
-    }
-
-    /// Starts a leadership transfer with the disk as its reason.
-    fn hand_over(&self, target: NodeId) {
-        self.peers.set_leaves_because_of_disk(true);
-        let raft = self.raft.clone();
-        // The core itself may be blocked on the disk, so nothing else may wait for the core.
-        regency_runtime::spawn(async move {
-            let _ = raft.trigger().transfer_leader(target.0).await;
-        });
-    }
-
     /// Updates the metrics of the log indexes, and returns the fatal error of the core, if any. openraft reports both
     /// in the same value.
     fn update_metrics_and_poll_fatal_error(&self) -> Option<String> {
@@ -481,13 +431,4 @@ fn rollback_message(rollback: &RolledBack) -> String {
         "its data directory was rolled back to an older copy: {rollback}; put the newer one back, or replace \
          this master by a new one"
     )
-}
-
-async fn wait_for_begin_term(
-    pending_begin: &mut Option<PendingBegin>,
-) -> Result<TermStart, BeginTermError> {
-    match pending_begin {
-        Some(pending) => pending.applied.as_mut().await,
-        None => std::future::pending().await,
-    }
 }

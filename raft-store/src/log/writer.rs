@@ -97,68 +97,54 @@ impl Writer {
         }
     }
 
-    /// Serves requests until the queue is closed. Each turn of the loop does up to three things:
-    ///
-    /// 1. It measures the size of the log, if a measurement is due.
-    /// 2. It receives a request, and writes the group that begins with it.
-    /// 3. It performs a step of tidying, if one is needed and either no request came or `TIDY_INTERVAL` has passed.
+    /// Serves requests until the queue is closed.
     fn serve(&mut self) -> io::Result<()> {
-        let mut needs_tidying = true;
-        let mut tidied_at = Instant::now();
-        // The time of the last measurement of the log's size. `None` makes the next one due immediately.
-        let mut measured_at = None::<Instant>;
-        let mut has_unmeasured_writes = false;
+        let mut schedule = WorkSchedule::new();
         // This runtime is only for `receive_until`, because the queue has no blocking receive with a timeout.
         let timer = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .build()?;
-        // The size and the start time of the previous group decide how long the next one is delayed.
-        let mut last_group = GroupOutcome::default();
-        let mut group_started_at = Instant::now();
         loop {
-            if measured_at.is_none_or(|at| at.elapsed() >= MEASURE_INTERVAL) {
-                let bytes = self.engine()?.bytes()?;
-                metrics::log_bytes(bytes.disk, bytes.live);
-                self.shared.live_bytes.store(bytes.live, Ordering::Relaxed);
-                measured_at = Some(Instant::now());
-                has_unmeasured_writes = false;
+            if schedule.is_measurement_due() {
+                self.measure_size()?;
+                schedule.note_measured();
             }
-            // Wait for a request only as long as there is nothing else to do.
-            let received = if needs_tidying {
-                self.queue.try_recv()
-            } else if has_unmeasured_writes && let Some(at) = measured_at {
-                self.receive_until(at + MEASURE_INTERVAL, &timer)
-            } else {
-                self.queue.blocking_recv().ok_or(TryRecvError::Disconnected)
-            };
-            let request = match received {
-                Ok(request) => Some(request),
-                Err(TryRecvError::Empty) => None,
-                Err(TryRecvError::Disconnected) => break,
-            };
-            let idle = request.is_none();
-            if let Some(request) = request {
-                if matches!(request, WriteRequest::Append { .. }) {
-                    let delay = batching_delay(last_group.batched_entries);
-                    std::thread::sleep(delay.saturating_sub(group_started_at.elapsed()));
-                }
-                group_started_at = Instant::now();
-                self.shared.watch.write_requested();
-                last_group = self.write_group(request)?;
-                needs_tidying |= last_group.purged;
-                has_unmeasured_writes = true;
-                self.note_write_finished();
+            let received = self.receive_request(&schedule, &timer);
+            let is_idle = received.is_err();
+            match received {
+                Ok(request) => self.write_after_batching_delay(request, &mut schedule)?,
+                Err(TryRecvError::Empty) => {}
+                Err(TryRecvError::Disconnected) => return self.close(),
             }
-            if needs_tidying && (idle || tidied_at.elapsed() >= TIDY_INTERVAL) {
-                needs_tidying = self.tidy_once()?;
-                tidied_at = Instant::now();
-                if !needs_tidying {
-                    // Measure again, or the removed data would be counted until the next write.
-                    measured_at = None;
-                }
+            if schedule.is_tidying_due(is_idle) {
+                let needs_more_steps = self.tidy_once()?;
+                schedule.note_tidied(needs_more_steps);
             }
         }
-        self.close()
+    }
+
+    fn measure_size(&mut self) -> io::Result<()> {
+        let bytes = self.engine()?.bytes()?;
+        metrics::log_bytes(bytes.disk, bytes.live);
+        self.shared.live_bytes.store(bytes.live, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Waits for a request only as long as there is nothing else to do.
+    fn receive_request(
+        &mut self,
+        schedule: &WorkSchedule,
+        timer: &Runtime,
+    ) -> Result<WriteRequest, TryRecvError> {
+        if schedule.needs_tidying {
+            self.queue.try_recv()
+        } else if schedule.has_unmeasured_writes
+            && let Some(at) = schedule.measured_at
+        {
+            self.receive_until(at + MEASURE_INTERVAL, timer)
+        } else {
+            self.queue.blocking_recv().ok_or(TryRecvError::Disconnected)
+        }
     }
 
     fn receive_until(
@@ -170,6 +156,23 @@ impl Writer {
             Ok(request) => request.ok_or(TryRecvError::Disconnected),
             Err(_elapsed) => Err(TryRecvError::Empty),
         }
+    }
+
+    /// Writes the group that begins with `first`.
+    fn write_after_batching_delay(
+        &mut self,
+        first: WriteRequest,
+        schedule: &mut WorkSchedule,
+    ) -> io::Result<()> {
+        if matches!(first, WriteRequest::Append { .. }) {
+            std::thread::sleep(schedule.remaining_batching_delay());
+        }
+        schedule.group_started_at = Instant::now();
+        self.shared.watch.write_requested();
+        let group = self.write_group(first)?;
+        schedule.note_written(group);
+        self.note_write_finished();
+        Ok(())
     }
 
     /// Tells the detector of stalled disks that the write in progress has ended.
@@ -206,6 +209,64 @@ impl Writer {
 
     pub(super) fn engine(&mut self) -> io::Result<&mut dyn LogEngine> {
         self.engine.as_deref_mut().ok_or_else(stopped)
+    }
+}
+
+/// The timing of the writer's three kinds of work: writing groups, tidying, and measuring the log's size.
+struct WorkSchedule {
+    last_group: GroupOutcome,
+    group_started_at: Instant,
+    needs_tidying: bool,
+    tidied_at: Instant,
+    /// `None` makes the next measurement due immediately.
+    measured_at: Option<Instant>,
+    has_unmeasured_writes: bool,
+}
+
+impl WorkSchedule {
+    fn new() -> Self {
+        Self {
+            last_group: GroupOutcome::default(),
+            group_started_at: Instant::now(),
+            needs_tidying: true,
+            tidied_at: Instant::now(),
+            measured_at: None,
+            has_unmeasured_writes: false,
+        }
+    }
+
+    fn remaining_batching_delay(&self) -> Duration {
+        let delay = batching_delay(self.last_group.batched_entries);
+        delay.saturating_sub(self.group_started_at.elapsed())
+    }
+
+    fn note_written(&mut self, group: GroupOutcome) {
+        self.last_group = group;
+        self.needs_tidying |= group.purged;
+        self.has_unmeasured_writes = true;
+    }
+
+    fn is_tidying_due(&self, is_idle: bool) -> bool {
+        self.needs_tidying && (is_idle || self.tidied_at.elapsed() >= TIDY_INTERVAL)
+    }
+
+    fn note_tidied(&mut self, needs_more_steps: bool) {
+        self.needs_tidying = needs_more_steps;
+        self.tidied_at = Instant::now();
+        if !needs_more_steps {
+            // Measure again, or the removed data would be counted until the next write.
+            self.measured_at = None;
+        }
+    }
+
+    fn is_measurement_due(&self) -> bool {
+        self.measured_at
+            .is_none_or(|at| at.elapsed() >= MEASURE_INTERVAL)
+    }
+
+    fn note_measured(&mut self) {
+        self.measured_at = Some(Instant::now());
+        self.has_unmeasured_writes = false;
     }
 }
 

@@ -6,13 +6,15 @@
 use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_rpc::Arrivals;
 use regency_rpc::proto::regency::raft::v1 as proto;
+use regency_rpc::proto::regency::raft::v1::snapshot_message::Message;
 use regency_tls::Transport;
 use tonic::{Response, Status, Streaming};
 
 use super::service::{RaftService, disk_full, malformed, not_stored, stopped};
 use crate::convert::{self, ConvertError};
-use crate::snapshot::{ProgressThrottle, ReceiveError, SnapshotAnnouncement};
-use crate::types::SnapshotMeta;
+use crate::snapshot::{ProgressThrottle, ReceiveError, SnapshotAnnouncement, SnapshotFile};
+use crate::state::Raft;
+use crate::types::{SnapshotMeta, Vote};
 
 impl RaftService {
     /// The number of bytes of a snapshot that were already received.
@@ -40,7 +42,6 @@ impl RaftService {
         arrivals: Arrivals,
         mut incoming: Streaming<proto::SnapshotMessage>,
     ) -> Result<Response<proto::SnapshotResponse>, Status> {
-        use proto::snapshot_message::Message;
         let head = match incoming.message().await?.and_then(|first| first.message) {
             Some(Message::Head(head)) => head,
             Some(Message::Chunk(_)) | None => {
@@ -56,20 +57,9 @@ impl RaftService {
         let own_vote = raft.server_metrics().borrow_watched().vote;
         if own_vote > vote {
             // The sender is a deposed leader, and must not supersede the current leader's transfer.
-            return Ok(Response::new(proto::SnapshotResponse {
-                vote: Some(convert::vote_to_proto(&own_vote)),
-            }));
+            return Ok(response_with_vote(&own_vote));
         }
-        let membership = head
-            .last_membership
-            .as_ref()
-            .ok_or(ConvertError::Missing("last_membership"))
-            .and_then(convert::stored_membership_from_proto)
-            .map_err(|e| malformed(&e))?;
-        let meta = SnapshotMeta {
-            last_log_id: head.last_log_id.as_ref().map(convert::log_id_from_proto),
-            last_membership: membership,
-        };
+        let meta = parse_meta(&head)?;
         let announcement = SnapshotAnnouncement {
             last: meta.last_log_id,
             bytes: head.file_bytes,
@@ -79,17 +69,35 @@ impl RaftService {
             return Err(disk_full());
         }
 
-        let snapshots = self.snapshots.clone();
-        let mut transfer =
-            run_blocking(move || snapshots.receive(announcement, head.offset)).await?;
-        let mut throttle = ProgressThrottle::starting_at(transfer.progress());
-        tracing::info!(
-            bytes = head.file_bytes,
-            offset = head.offset,
-            "receiving snapshot"
-        );
         // Even a part of a chunk counts as contact with the leader, so that a slow link causes no election.
         let on_progress = || self.note_bytes_from(raft, vote);
+        let snapshot = self
+            .store_chunks(
+                announcement,
+                head.offset,
+                &arrivals,
+                &mut incoming,
+                on_progress,
+            )
+            .await?;
+        tracing::info!(bytes = snapshot.bytes(), "received snapshot");
+        self.install_received(raft, vote, meta, snapshot).await
+    }
+
+    /// Writes the file from `offset` on, until the stream ends.
+    async fn store_chunks(
+        &self,
+        announcement: SnapshotAnnouncement,
+        offset: u64,
+        arrivals: &Arrivals,
+        incoming: &mut Streaming<proto::SnapshotMessage>,
+        on_progress: impl Fn() + Copy,
+    ) -> Result<SnapshotFile, Status> {
+        let bytes = announcement.bytes;
+        let snapshots = self.snapshots.clone();
+        let mut transfer = run_blocking(move || snapshots.receive(announcement, offset)).await?;
+        let mut throttle = ProgressThrottle::starting_at(transfer.progress());
+        tracing::info!(bytes, offset, "receiving snapshot");
         while let Some(message) = arrivals
             .read_with_progress(incoming.message(), on_progress)
             .await?
@@ -110,8 +118,16 @@ impl RaftService {
                 tracing::info!(percent, "receiving snapshot");
             }
         }
-        let snapshot = run_blocking(move || transfer.finish()).await?;
-        tracing::info!(bytes = snapshot.bytes(), "received snapshot");
+        run_blocking(move || transfer.finish()).await
+    }
+
+    async fn install_received(
+        &self,
+        raft: &Raft,
+        vote: Vote,
+        meta: SnapshotMeta,
+        snapshot: SnapshotFile,
+    ) -> Result<Response<proto::SnapshotResponse>, Status> {
         let response = raft
             .install_full_snapshot(
                 vote,
@@ -129,10 +145,27 @@ impl RaftService {
             Ok(())
         };
         run_blocking(discard).await?;
-        Ok(Response::new(proto::SnapshotResponse {
-            vote: Some(convert::vote_to_proto(&response.vote)),
-        }))
+        Ok(response_with_vote(&response.vote))
     }
+}
+
+fn response_with_vote(vote: &Vote) -> Response<proto::SnapshotResponse> {
+    Response::new(proto::SnapshotResponse {
+        vote: Some(convert::vote_to_proto(vote)),
+    })
+}
+
+fn parse_meta(head: &proto::SnapshotHead) -> Result<SnapshotMeta, Status> {
+    let membership = head
+        .last_membership
+        .as_ref()
+        .ok_or(ConvertError::Missing("last_membership"))
+        .and_then(convert::stored_membership_from_proto)
+        .map_err(|e| malformed(&e))?;
+    Ok(SnapshotMeta {
+        last_log_id: head.last_log_id.as_ref().map(convert::log_id_from_proto),
+        last_membership: membership,
+    })
 }
 
 /// Decodes the digest; `None` from versions that send none.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use openraft::OptionalSend;
-use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use regency_log_engine::{Progress, failpoint};
 use regency_state::{ApplyResult, Command, Proposal, Refusal, State};
 use regency_types::Term;
@@ -30,7 +30,7 @@ use crate::data_dir::identity::{Identity, SkippedEntry};
 use crate::removed_members::RemovedMembers;
 use crate::snapshot::{self, LoadedSnapshot, OutgoingSnapshots, SnapshotFile, SnapshotStore};
 use crate::types::{
-    ApplyResponse, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig,
+    ApplyResponse, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::{feature_level, metrics};
 
@@ -69,6 +69,14 @@ pub(crate) struct StateMachine {
     progress: Progress,
     /// [`State::apply_at`]; tests replace it to cause a panic.
     apply: fn(&mut State, u64, &Proposal) -> ApplyResult,
+}
+
+/// The results of a chunk of entries, which are held back until its state is published.
+struct ChunkOutput {
+    /// `None` if there is no receiver for them.
+    entries: Option<Vec<AppliedEntry>>,
+    effects: Vec<EffectBatch>,
+    responses: Vec<(ApplyResponder<TypeConfig>, ApplyResponse)>,
 }
 
 impl StateMachine {
@@ -169,6 +177,68 @@ impl StateMachine {
             state: self.state.clone(),
             removed_members: self.removed_members.clone(),
         }));
+    }
+
+    fn deliver(&mut self, output: ChunkOutput) {
+        for entry in output.entries.unwrap_or_default() {
+            self.entries.put(entry);
+        }
+        for batch in output.effects {
+            self.effects.put(batch);
+        }
+        for (responder, response) in output.responses {
+            responder.send(response);
+        }
+    }
+
+    fn apply_entry(
+        &mut self,
+        entry: Entry,
+        responder: Option<ApplyResponder<TypeConfig>>,
+        output: &mut ChunkOutput,
+    ) -> io::Result<()> {
+        let at = entry.log_id;
+        let mut verdict = None;
+        let mut operations = Vec::new();
+        match entry.payload {
+            EntryPayload::Blank => {}
+            EntryPayload::Membership(membership) => {
+                self.removed_members
+                    .note_removals(self.membership.membership(), &membership);
+                self.membership = StoredMembership::new(Some(at), membership);
+                // A change of voters changes which digests have a majority.
+                self.audit
+                    .update_divergence(&self.state, self.membership.membership());
+            }
+            EntryPayload::Normal(proposal) => {
+                self.outgoing.schedule.count_applied(proposal.bytes.len());
+                let applied = self.apply_proposal(at, &proposal.bytes)?;
+                verdict = Some(applied.verdict);
+                operations = applied.operations;
+                output.effects.push(EffectBatch {
+                    index: at.index,
+                    term: Term(at.leader_id.term),
+                    effects: applied.effects,
+                });
+            }
+        }
+        self.applied = Some(at);
+        self.progress.advance(1);
+        self.audit.on_applied(at.index, &self.state);
+        if let Some(entries) = &mut output.entries {
+            entries.push(AppliedEntry {
+                index: at.index,
+                state: self.state.clone(),
+                operations,
+                follows: true,
+            });
+        }
+        if let Some(responder) = responder {
+            output
+                .responses
+                .push((responder, ApplyResponse { verdict }));
+        }
+        Ok(())
     }
 
     fn apply_proposal(&mut self, at: LogId, bytes: &Bytes) -> io::Result<ApplyResult> {
@@ -275,53 +345,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut chunks = entries.ready_chunks(PUBLISH_EVERY_ENTRIES);
         while let Some(chunk) = chunks.next().await {
-            let mut responses = Vec::with_capacity(chunk.len());
-            let mut effects = Vec::new();
+            let mut output = ChunkOutput {
+                entries: self.entries.has_receiver().then(Vec::new),
+                effects: Vec::new(),
+                responses: Vec::with_capacity(chunk.len()),
+            };
             let mut bytes_since_yield = 0;
-            let mut applied_entries = Vec::new();
-            let has_entry_receiver = self.entries.has_receiver();
             for item in chunk {
                 let (entry, responder) = item?;
-                let at = entry.log_id;
-                let mut verdict = None;
-                let mut operations = Vec::new();
-                match entry.payload {
-                    EntryPayload::Blank => {}
-                    EntryPayload::Membership(membership) => {
-                        self.removed_members
-                            .note_removals(self.membership.membership(), &membership);
-                        self.membership = StoredMembership::new(Some(at), membership);
-                        // A change of voters changes which digests have a majority.
-                        self.audit
-                            .update_divergence(&self.state, self.membership.membership());
-                    }
-                    EntryPayload::Normal(proposal) => {
-                        bytes_since_yield += proposal.bytes.len();
-                        self.outgoing.schedule.count_applied(proposal.bytes.len());
-                        let applied = self.apply_proposal(at, &proposal.bytes)?;
-                        verdict = Some(applied.verdict);
-                        operations = applied.operations;
-                        effects.push(EffectBatch {
-                            index: at.index,
-                            term: Term(at.leader_id.term),
-                            effects: applied.effects,
-                        });
-                    }
+                if let EntryPayload::Normal(proposal) = &entry.payload {
+                    bytes_since_yield += proposal.bytes.len();
                 }
-                self.applied = Some(at);
-                self.progress.advance(1);
-                self.audit.on_applied(at.index, &self.state);
-                if has_entry_receiver {
-                    applied_entries.push(AppliedEntry {
-                        index: at.index,
-                        state: self.state.clone(),
-                        operations,
-                        follows: true,
-                    });
-                }
-                if let Some(responder) = responder {
-                    responses.push((responder, ApplyResponse { verdict }));
-                }
+                self.apply_entry(entry, responder, &mut output)?;
                 if bytes_since_yield >= YIELD_AFTER_BYTES {
                     bytes_since_yield = 0;
                     tokio::task::yield_now().await;
@@ -329,15 +364,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             // Publish first, so that the receiver of a verdict or an effect sees the matching state.
             self.publish();
-            for entry in applied_entries {
-                self.entries.put(entry);
-            }
-            for batch in effects {
-                self.effects.put(batch);
-            }
-            for (responder, response) in responses {
-                responder.send(response);
-            }
+            self.deliver(output);
             tokio::task::yield_now().await;
         }
         Ok(())
@@ -413,7 +440,7 @@ mod tests {
     use regency_types::{ClusterId, ClusterTime, Incarnation, NodeId, WallTime};
 
     use super::*;
-    use crate::types::{EncodedProposal, Entry, log_id};
+    use crate::types::{EncodedProposal, log_id};
 
     const AUDIT_EVERY: u64 = 4;
 
