@@ -5,21 +5,22 @@
 //! and then waits for a reason to shut down (9).
 
 mod effective_flags;
+mod ports;
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use regency_http::Http;
 use regency_raft_store::{Config, Consensus, Exclusion, Limits, ListenPorts, LogConfig};
 use regency_rpc::{AgentPort, Listener};
 use regency_runtime::{Clock, IdGenerator, RandomIds, SystemClock, stop_signal, text};
 use regency_telemetry::ClusterEvent;
-use regency_tls::{Mode, Port};
+use regency_tls::{Mode, Port, Tls};
 use regency_types::NodeId;
 use tokio::sync::watch;
 
 use self::effective_flags::effective_flags;
+use self::ports::OwnPorts;
 use crate::api::operator::{AttachedFiles, EventHub};
 use crate::api::{self};
 use crate::context::{MasterComponents, MasterContext};
@@ -59,10 +60,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     // 1. Check the flags, and read the files that they name.
     let this_peer = own_peer(&flags)?;
     let (tls, access) = flags.security.load(flags.id, flags.ip)?;
-    // The defaults are written back, so that the flags which this master reports show the ports in use.
-    let http_port = *flags.port.get_or_insert(this_peer.http);
-    let agent_port = *flags.agent_port.get_or_insert(this_peer.agent);
-    let raft_port = *flags.raft_port.get_or_insert(this_peer.raft);
+    let ports = OwnPorts::fill_in_defaults(&mut flags, &this_peer);
     let timing = flags.timing.timing()?;
     let scaling = crate::scaling::Scaling::new(&flags)?;
     let clusters = crate::clusters::PeerClusters::start(&flags, &access)?;
@@ -93,31 +91,20 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let file_budget = FileBudget::raise();
     let clients_max = &mut flags.http.capacity.http_connections_max;
     *clients_max = file_budget.clients.min(*clients_max);
-    let request_memory_max = flags.security.access.request_memory_bytes_max;
     // Bind all ports first, so that a port in use fails the start before the log is opened.
-    let bound_http_port = bind(flags.ip, http_port, "--port")?;
-    let agent_listener = bind(flags.ip, agent_port, "--agent-port")?
-        .with_tls(tls.acceptor(Port::Agent))
-        .with_memory(request_memory_max);
-    let raft_listener = bind(flags.ip, raft_port, "--raft-port")?
-        .with_tls(tls.acceptor(Port::Raft))
-        .with_memory(request_memory_max);
-    let zookeeper = match flags.zk_facade.zk_facade_port {
-        Some(port) => Some(bind(flags.ip, port, "--zk-facade-port")?),
-        None => None,
-    };
-    warn_if_other_ports_advertised(&this_peer, raft_port, http_port, agent_port);
+    let listeners = ports.bind_all(&flags, &tls)?;
+    ports.warn_if_others_advertised(&this_peer);
 
     // 3. Start replication.
     let config = Config {
         node: NodeId(flags.id),
         data_dir: flags.data_dir.clone(),
-        listener: raft_listener,
+        listener: listeners.raft,
         hostname,
         ip: ip_for_clients,
         listens: Some(ListenPorts {
-            http: http_port,
-            agent: agent_port,
+            http: ports.http,
+            agent: ports.agent,
         }),
         peers: flags.peers.iter().map(crate::flags::Peer::spec).collect(),
         bootstrap: flags.bootstrap,
@@ -134,18 +121,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         consensus: consensus.clone(),
         clock: Arc::clone(&clock),
     });
-
-    // The statistics for metrics start from the current state, and then follow each applied log entry.
-    let resources_excluded_from_shares = leader_config_without_engines
-        .options
-        .fair_sharing_excluded
-        .clone();
-    let stats = StatsCache::new(
-        &consensus.state().get().state,
-        resources_excluded_from_shares,
-        identity.started,
-    );
-    let stats = Arc::new(stats);
+    let stats = initial_stats(&consensus, &leader_config_without_engines, &identity);
 
     // 4. Serve agents.
     // `leader` is `Some` only while this master leads; the supervisor of stage 8 sets it.
@@ -171,7 +147,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         handshake_timeout,
     );
     rpc::serve(
-        agent_listener,
+        listeners.agent,
         agent_connection_limits,
         service,
         stopped.clone(),
@@ -224,24 +200,9 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     });
 
     // 6. Prepare the listener for HTTP clients, and serve the clients that look for the leader in ZooKeeper.
-    let http_socket = bound_http_port
-        .into_net()
-        .await
-        .context("cannot use the listener for clients")?;
-    let http_listener = regency_http::server::Listener::new(
-        http_socket,
-        tls.acceptor(Port::Http),
-        flags.http.capacity,
-    );
-    if let Some(zookeeper) = zookeeper {
-        if tls.mode() != Mode::Off {
-            tracing::warn!(
-                "the ZooKeeper facade has no TLS and no authentication; it shows only the masters' addresses"
-            );
-        }
-        let cx = cx.clone();
-        let flags = flags.zk_facade.clone();
-        zk_facade::start(zookeeper, flags, cx, stopped.clone())?;
+    let http_listener = prepare_http_listener(listeners.http, &flags, &tls).await?;
+    if let Some(listener) = listeners.zookeeper {
+        serve_zk_facade(listener, &flags, &cx, stopped.clone())?;
     }
 
     // 7. Start the background tasks that run on every master, and then the HTTP server.
@@ -255,21 +216,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         index,
         state,
     );
-    regency_runtime::spawn(api::operator::events::follow_log(
-        cx.clone(),
-        Arc::clone(&events),
-    ));
-    // Masters exchange reports, which reveal flags that should be the same on all of them and are not.
-    let flags_to_compare = shared_flags(&flags, &cx.identity.flags, tls.mode());
-    regency_runtime::spawn(crate::problems::report_process(
-        cx.clone(),
-        flags_to_compare,
-        reachability,
-    ));
-    // Keep this master's view of the jobs up to date.
-    regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
-    // Log frameworks that get no offers.
-    regency_runtime::spawn(starvation::watch(cx.clone()));
+    spawn_background_tasks(&cx, &flags, &events, reachability);
     // Stage 8 needs these. They are built here because the router takes ownership of `cx`.
     let builtin_frameworks = cx.framework_duties();
     let router = http_server::router(cx, events);
@@ -300,7 +247,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     ClusterEvent::MasterStarted {
         node: flags.id,
         version: VERSION.to_owned(),
-        port: u64::from(http_port),
+        port: u64::from(ports.http),
     }
     .log();
     regency_telemetry::systemd::notify_ready();
@@ -322,6 +269,73 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     stop.send_replace(true);
     let _ = http_task.await;
     result
+}
+
+/// The statistics for metrics start from the current state, and then follow each applied log entry.
+fn initial_stats(
+    consensus: &Consensus,
+    config: &LeaderConfig,
+    identity: &MasterIdentity,
+) -> Arc<StatsCache> {
+    Arc::new(StatsCache::new(
+        &consensus.state().get().state,
+        config.options.fair_sharing_excluded.clone(),
+        identity.started,
+    ))
+}
+
+async fn prepare_http_listener(
+    bound_port: Listener,
+    flags: &MasterFlags,
+    tls: &Tls,
+) -> anyhow::Result<regency_http::server::Listener> {
+    let socket = bound_port
+        .into_net()
+        .await
+        .context("cannot use the listener for clients")?;
+    Ok(regency_http::server::Listener::new(
+        socket,
+        tls.acceptor(Port::Http),
+        flags.http.capacity,
+    ))
+}
+
+fn serve_zk_facade(
+    listener: Listener,
+    flags: &MasterFlags,
+    cx: &MasterContext,
+    stopped: watch::Receiver<bool>,
+) -> anyhow::Result<()> {
+    if cx.tls.mode() != Mode::Off {
+        tracing::warn!(
+            "the ZooKeeper facade has no TLS and no authentication; it shows only the masters' addresses"
+        );
+    }
+    zk_facade::start(listener, flags.zk_facade.clone(), cx.clone(), stopped)?;
+    Ok(())
+}
+
+fn spawn_background_tasks(
+    cx: &MasterContext,
+    flags: &MasterFlags,
+    events: &Arc<EventHub>,
+    reachability: Arc<AgentReachability>,
+) {
+    regency_runtime::spawn(api::operator::events::follow_log(
+        cx.clone(),
+        Arc::clone(events),
+    ));
+    // Masters exchange reports, which reveal flags that should be the same on all of them and are not.
+    let flags_to_compare = shared_flags(flags, &cx.identity.flags, cx.tls.mode());
+    regency_runtime::spawn(crate::problems::report_process(
+        cx.clone(),
+        flags_to_compare,
+        reachability,
+    ));
+    // Keep this master's view of the jobs up to date.
+    regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
+    // Log frameworks that get no offers.
+    regency_runtime::spawn(starvation::watch(cx.clone()));
 }
 
 fn log_stopping(node: u64, reason: String) {
@@ -359,26 +373,6 @@ fn own_peer(flags: &MasterFlags) -> anyhow::Result<crate::flags::Peer> {
     })
 }
 
-fn warn_if_other_ports_advertised(
-    this_peer: &crate::flags::Peer,
-    raft_port: u16,
-    http_port: u16,
-    agent_port: u16,
-) {
-    if (this_peer.raft, this_peer.http, this_peer.agent) != (raft_port, http_port, agent_port) {
-        tracing::warn!(
-            raft = this_peer.raft,
-            http = this_peer.http,
-            agents = this_peer.agent,
-            raft_port,
-            port = http_port,
-            agent_port,
-            "the ports of this master in its own --peers are not those on which it listens; that is right only \
-             where ports are mapped"
-        );
-    }
-}
-
 fn log_config(flags: &MasterFlags) -> LogConfig {
     LogConfig {
         rebuild_factor: flags.log_rebuild_factor,
@@ -410,17 +404,4 @@ fn allocator_options(flags: &MasterFlags) -> anyhow::Result<regency_allocator::O
         filter_gpu_resources: flags.offers.filter_gpu_resources,
         fair_sharing_excluded: flags.offers.fair_sharing_excluded(),
     })
-}
-
-fn bind(ip: IpAddr, port: u16, flag: &str) -> anyhow::Result<Listener> {
-    match Listener::bind(SocketAddr::new(ip, port)) {
-        Ok(listener) => Ok(listener),
-        Err(error) => {
-            let cause = std::error::Error::source(&error).map(ToString::to_string);
-            bail!(
-                "{error}: {}; choose another port with {flag}",
-                cause.unwrap_or_else(|| "unknown cause".to_owned())
-            )
-        }
-    }
 }

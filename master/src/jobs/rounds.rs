@@ -49,6 +49,12 @@ struct RoundOutcome {
     successor: Option<NodeId>,
 }
 
+enum CommitOutcome {
+    NothingToCommit,
+    Committed,
+    TransactionRefused(TransactionFailure),
+}
+
 impl Rounds for JobRounds {
     const NAME: &str = "job engine";
     const RESTART_COUNTER: &str = ENGINE_RESTARTS;
@@ -130,8 +136,7 @@ impl JobRounds {
         }
     }
 
-    /// Lets the engine decide a round, and carries it out: queues the requests for `stderr` files, commits the round's
-    /// transaction and its other calls concurrently, and informs the engine if the transaction was refused.
+    /// Lets the engine decide a round, and carries it out.
     async fn commit_round(&self, cx: &RoundContext) -> Result<RoundOutcome, EngineError> {
         let mut engine = Arc::clone(&self.jobs.engine).lock_owned().await;
         let rounds = self.clone();
@@ -144,10 +149,41 @@ impl JobRounds {
         });
         let ((round, clock_agreement), mut engine) = decision.await?;
 
+        let has_work = match self.carry_out(cx, round).await? {
+            CommitOutcome::NothingToCommit => false,
+            CommitOutcome::Committed => {
+                // Ended and launched attempts change the demands of runs, even if the set of waiting runs is the same.
+                cx.leader.allocation_requests.request_round_for_demands();
+                true
+            }
+            CommitOutcome::TransactionRefused(failure) => {
+                report_refusal(&mut engine, &failure);
+                // The transaction changed nothing, so the engine tries again only after the usual pause.
+                false
+            }
+        };
+
+        // An outvoted clock keeps schedules from firing. Without schedules, this master can go on leading.
+        let successor = match clock_agreement {
+            ClockAgreement::Outvoted(node) if engine.has_schedules() => Some(node),
+            _ => None,
+        };
+        Ok(RoundOutcome {
+            has_work,
+            successor,
+        })
+    }
+
+    /// Queues the requests to fetch the `stderr` files of tasks, and commits the transaction and the other calls
+    /// concurrently.
+    async fn carry_out(
+        &self,
+        cx: &RoundContext,
+        round: Round,
+    ) -> Result<CommitOutcome, EngineError> {
         let session = cx.session();
         let has_transaction = round.has_transaction();
-        let mut has_work = has_transaction || !round.calls.is_empty();
-        // These are requests to fetch the `stderr` files of tasks from their agents.
+        let has_work = has_transaction || !round.calls.is_empty();
         for request in round.stderr {
             if self.jobs.stderr_sender.try_send(request).is_err() {
                 ::metrics::counter!(STDERR_LOST).increment(1);
@@ -155,9 +191,7 @@ impl JobRounds {
         }
 
         let to_wire = |call: Call| call.into_wire(cx.leader.cluster, JOBS, &session.framework);
-        // Launches, kills and acknowledgements share one transaction with the documents that record them. Its result is
-        // nested: an outer error fails the whole round, while an inner error means that the transaction was refused,
-        // which the engine can handle. A round without a transaction succeeds on both levels.
+        // Launches, kills and acknowledgements share one transaction with the documents that record them.
         let transaction = async {
             if !has_transaction {
                 return Ok(Ok(()));
@@ -175,30 +209,21 @@ impl JobRounds {
         let (transaction_result, call_results) = join(transaction, separate_calls).await;
         call_results.into_iter().collect::<Result<(), _>>()?;
 
-        if let Err(failure) = transaction_result? {
-            tracing::debug!(%failure, "transaction of job engine refused");
-            ::metrics::counter!(TRANSACTIONS_REFUSED).increment(1);
-            engine.transaction_refused(match &failure {
-                TransactionFailure::InvalidTask { task, message } => Some((task, message)),
-                TransactionFailure::Refused(_) => None,
-            });
-            // The transaction changed nothing, so the engine tries again only after the usual pause.
-            has_work = false;
-        } else if has_work {
-            // Ended and launched attempts change the demands of runs, even if the set of waiting runs is the same.
-            cx.leader.allocation_requests.request_round_for_demands();
-        }
-
-        // An outvoted clock keeps schedules from firing. Without schedules, this master can go on leading.
-        let successor = match clock_agreement {
-            ClockAgreement::Outvoted(node) if engine.has_schedules() => Some(node),
-            _ => None,
-        };
-        Ok(RoundOutcome {
-            has_work,
-            successor,
+        Ok(match transaction_result? {
+            Ok(()) if has_work => CommitOutcome::Committed,
+            Ok(()) => CommitOutcome::NothingToCommit,
+            Err(failure) => CommitOutcome::TransactionRefused(failure),
         })
     }
+}
+
+fn report_refusal(engine: &mut Engine, failure: &TransactionFailure) {
+    tracing::debug!(%failure, "transaction of job engine refused");
+    ::metrics::counter!(TRANSACTIONS_REFUSED).increment(1);
+    engine.transaction_refused(match failure {
+        TransactionFailure::InvalidTask { task, message } => Some((task, message)),
+        TransactionFailure::Refused(_) => None,
+    });
 }
 
 /// Lets the engine decide a round, publishes its report, and notifies the planner if the waiting runs may have changed.

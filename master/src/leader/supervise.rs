@@ -9,7 +9,9 @@ use std::time::Duration;
 use regency_leader_core::decline_history::DeclineHistory;
 use regency_raft_store::{Consensus, Leadership};
 use regency_runtime::{Clock, TaskSet};
+use regency_state::State;
 use regency_telemetry::ClusterEvent;
+use regency_types::{ClusterId, Term};
 use tokio::sync::{mpsc, watch};
 
 use super::load::LeaderLoad;
@@ -120,31 +122,17 @@ async fn lead(
     // Unbounded, because the sender is a destructor, which cannot wait. The queue stays short: the stream of
     // a framework ends once, and the receiving duty never waits for anything else.
     let (stream_ends, stream_end_receiver) = mpsc::unbounded_channel();
-    let began_ms = clock.monotonic_ms();
-    let leader = Arc::new(Leader {
-        term: initial_leadership.term,
+    let streams = FrameworkStreams::new(stream_ends);
+    let term = initial_leadership.term;
+    let leader = new_leader(
+        consensus,
+        clock,
+        config,
+        &state.state,
         cluster,
-        consensus: consensus.clone(),
-        clock: Arc::clone(clock),
-        config: config.clone(),
-        began_ms,
-        streams: FrameworkStreams::new(stream_ends),
-        attachments: Attachments::default(),
-        member_addresses: watch::Sender::new(member_addresses::current(consensus)),
-        refused_agents: Mutex::default(),
-        outboxes: Mutex::default(),
-        reachable_master: watch::Sender::new(None),
-        load: LeaderLoad::new(config.admission, state.state.n_agents(), began_ms),
-        batcher: Arc::default(),
-        registration_batcher: Arc::default(),
-        calls: super::call_queue::CallQueue::default(),
-        held_offers: Mutex::default(),
-        decline_history: Mutex::new(DeclineHistory::new(config.remembered_declines_max)),
-        allocation_requests: AllocationRequests::default(),
-        planner: watch::Sender::default(),
-        failover: takeover::FailoverProgress::new(&state.state, began_ms),
-        has_ended: watch::Sender::new(false),
-    });
+        term,
+        streams,
+    );
 
     // Three duties are started separately from `duties`, because each consumes a value that belongs to this term:
     // `applied_effects`, `stream_end_receiver` and `takeover`.
@@ -176,9 +164,71 @@ async fn lead(
     leader.allocation_requests.request_full_round();
     let publication = PublishedLeader::new(current_leader, &leader);
 
-    // Serve until leadership is lost or a duty fails.
+    let end = wait_for_term_end(consensus, leadership, initial_leadership, &mut tasks).await;
+
+    // The leader is withdrawn first, so that no new request finds it while its duties stop.
+    drop(publication);
+    let served_seconds = leader.serving_ms() / 1000;
+    leader.close();
+    tasks.stop().await;
+    log_step_down(consensus, initial_leadership, end, served_seconds);
+    if end == TermEnd::DutyFailed {
+        if let Err(error) = consensus.resign().await {
+            tracing::warn!(%error, "cannot transfer leadership after a failed duty");
+        }
+        tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+    }
+}
+
+fn new_leader(
+    consensus: &Consensus,
+    clock: &Arc<dyn Clock>,
+    config: &LeaderConfig,
+    state: &State,
+    cluster: ClusterId,
+    term: Term,
+    streams: FrameworkStreams,
+) -> Arc<Leader> {
+    let began_ms = clock.monotonic_ms();
+    Arc::new(Leader {
+        term,
+        cluster,
+        consensus: consensus.clone(),
+        clock: Arc::clone(clock),
+        config: config.clone(),
+        began_ms,
+        streams,
+        attachments: Attachments::default(),
+        member_addresses: watch::Sender::new(member_addresses::current(consensus)),
+        refused_agents: Mutex::default(),
+        outboxes: Mutex::default(),
+        reachable_master: watch::Sender::new(None),
+        load: LeaderLoad::new(config.admission, state.n_agents(), began_ms),
+        batcher: Arc::default(),
+        registration_batcher: Arc::default(),
+        calls: super::call_queue::CallQueue::default(),
+        held_offers: Mutex::default(),
+        decline_history: Mutex::new(DeclineHistory::new(config.remembered_declines_max)),
+        allocation_requests: AllocationRequests::default(),
+        planner: watch::Sender::default(),
+        failover: takeover::FailoverProgress::new(state, began_ms),
+        has_ended: watch::Sender::new(false),
+    })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TermEnd {
+    LeadershipLost,
+    DutyFailed,
+}
+
+async fn wait_for_term_end(
+    consensus: &Consensus,
+    leadership: &mut watch::Receiver<Leadership>,
+    initial_leadership: &Leadership,
+    tasks: &mut TaskSet,
+) -> TermEnd {
     let mut gate = consensus.gate();
-    let mut has_failed = false;
     loop {
         tokio::select! {
             // The watchdog detects this even when replication is stalled and cannot report it.
@@ -197,30 +247,17 @@ async fn lead(
                 // A duty never returns: this is a bug, and without its duty a leader is worse
                 // than none.
                 tracing::error!(%ended, "leader task ended unexpectedly; stepping down");
-                has_failed = true;
-                break;
+                return TermEnd::DutyFailed;
             }
         }
     }
-
-    // The leader is withdrawn first, so that no new request finds it while its duties stop.
-    drop(publication);
-    let served_seconds = leader.serving_ms() / 1000;
-    leader.close();
-    tasks.stop().await;
-    log_step_down(consensus, initial_leadership, has_failed, served_seconds);
-    if has_failed {
-        if let Err(error) = consensus.resign().await {
-            tracing::warn!(%error, "cannot transfer leadership after a failed duty");
-        }
-        tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
-    }
+    TermEnd::LeadershipLost
 }
 
 fn log_step_down(
     consensus: &Consensus,
     initial_leadership: &Leadership,
-    has_failed: bool,
+    end: TermEnd,
     served_seconds: u64,
 ) {
     let latest_leadership = consensus.leadership().borrow().clone();
@@ -228,7 +265,7 @@ fn log_step_down(
         .leader
         .is_some_and(|leader| leader.node != consensus.node());
     let was_replaced = has_successor || latest_leadership.term > initial_leadership.term;
-    let reason = if has_failed {
+    let reason = if end == TermEnd::DutyFailed {
         "failed"
     } else if was_replaced {
         "replaced"

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use regency_leader_core::session::AttachRequest;
 use regency_leader_core::session::message::{AttachRefusal, Reason};
 use regency_raft_store::{Consensus, Role};
 use regency_rpc::proto::regency::agent::v1 as wire;
@@ -114,13 +115,7 @@ impl AttachService {
             // `admit` refuses a stream without an `Attach`.
             FirstMessage::WatchLeader | FirstMessage::Invalid => None,
             FirstMessage::TimedOut => {
-                // Not `BadInfo`, which would stop an agent that is only slow.
-                let reason = format!(
-                    "no request within {:?} (--agent-handshake-timeout)",
-                    self.handshake_timeout
-                );
-                let sender = Box::new(AgentSender::new(&self.consensus, None, messages));
-                return Box::pin(sender.refuse(AttachRefusal::new(Reason::Retry, reason))).await;
+                return Box::pin(self.refuse_after_handshake_timeout(messages)).await;
             }
         };
         let leader = Box::pin(self.wait_for_local_leader()).await;
@@ -136,6 +131,21 @@ impl AttachService {
             () = revocation => {}
             _ = SessionDriver::run(leader, &sender, certificate_name, admission, &mut incoming) => {}
         }
+    }
+
+    async fn refuse_after_handshake_timeout(
+        &self,
+        messages: mpsc::Sender<Box<wire::MasterMessage>>,
+    ) {
+        let reason = format!(
+            "no request within {:?} (--agent-handshake-timeout)",
+            self.handshake_timeout
+        );
+        let sender = AgentSender::new(&self.consensus, None, messages);
+        // Not `BadInfo`, which would stop an agent that is only slow.
+        sender
+            .refuse(AttachRefusal::new(Reason::Retry, reason))
+            .await;
     }
 
     fn meets_certificate_requirement(&self, certificate_name: Option<&str>) -> bool {
@@ -176,10 +186,6 @@ impl AttachService {
 
     /// Admits an agent, or sends it a refusal and returns `None`. The returned future completes when the agent's
     /// permission is revoked.
-    ///
-    /// The conditions are checked in this order: the stream began with an `Attach` (otherwise `attach` is `None`), this
-    /// master leads (otherwise `leader` is `None`), a permit becomes free in time, the request is valid, the agent is
-    /// willing to join this cluster, and it is authorized. `certificate_name` is `None` if it has no agent certificate.
     async fn admit<'a>(
         &'a self,
         leader: Option<&'a Arc<Leader>>,
@@ -210,34 +216,13 @@ impl AttachService {
             return None;
         };
         let pings = Pinger::new(leader, attach.follows_ping_schedule);
-        let own_cluster_only = attach.own_cluster_only;
-        // Refusals are recorded with the address and name of the agent. The address stands in for the name until the
-        // request is decoded.
-        sender
-            .pending
-            .set_requester(leader, &attach.address, &attach.address);
-        let attach = match convert::attach(*attach) {
+        let attach = match decode_and_check_cluster(leader, *attach, sender) {
             Ok(attach) => attach,
-            Err(error) => {
-                let refusal = AttachRefusal::new(Reason::BadInfo, error);
+            Err(refusal) => {
                 sender.refuse(refusal).await;
                 return None;
             }
         };
-        sender
-            .pending
-            .set_requester(leader, &attach.spec.address, &attach.spec.hostname);
-        // `former_cluster` returns the agent's cluster only if that differs from the leader's.
-        if own_cluster_only && let Some(cluster) = attach.former_cluster(leader.cluster) {
-            let message = format!(
-                "the agent belongs to cluster {cluster}, which had a master at this address; it joins another \
-                 cluster only through a master in its --master"
-            );
-            sender
-                .refuse(AttachRefusal::new(Reason::WrongCluster, message))
-                .await;
-            return None;
-        }
         // The watch for a revocation reacts only to later changes of the ACLs, so it is created before the check.
         // Otherwise a change between the two would be missed.
         let revocation = self.access.permission_revoked(certificate_name, &attach);
@@ -297,4 +282,29 @@ async fn wait_for_permit(leader: &Leader, attach: &wire::Attach) -> Option<Owned
     tokio::time::timeout(wait, queue.acquire_with_low_priority())
         .await
         .ok()
+}
+
+/// Fails if the request is invalid, or the agent is not willing to join the leader's cluster.
+fn decode_and_check_cluster(
+    leader: &Arc<Leader>,
+    attach: wire::Attach,
+    sender: &AgentSender,
+) -> Result<AttachRequest, AttachRefusal> {
+    let own_cluster_only = attach.own_cluster_only;
+    // Refusals are recorded with the address and name of the agent. The address stands in for the name until the
+    // request is decoded.
+    let pending = &sender.pending;
+    pending.set_requester(leader, &attach.address, &attach.address);
+    let attach =
+        convert::attach(attach).map_err(|error| AttachRefusal::new(Reason::BadInfo, error))?;
+    pending.set_requester(leader, &attach.spec.address, &attach.spec.hostname);
+    // `former_cluster` returns the agent's cluster only if that differs from the leader's.
+    if own_cluster_only && let Some(cluster) = attach.former_cluster(leader.cluster) {
+        let message = format!(
+            "the agent belongs to cluster {cluster}, which had a master at this address; it joins another \
+             cluster only through a master in its --master"
+        );
+        return Err(AttachRefusal::new(Reason::WrongCluster, message));
+    }
+    Ok(attach)
 }

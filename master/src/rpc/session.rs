@@ -6,15 +6,16 @@
 //!
 //! The driver also pings the agent, fills secrets into launches, and relays messages between executors and frameworks.
 
+mod receive;
+mod send;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
 use regency_leader_core::agent_conflict::{AddressConflict, ConflictingAgent};
 use regency_leader_core::reports;
-use regency_leader_core::session::message::{
-    AttachRefusal, InboundMessage, Instruction, NumberedInstruction, OutboundMessage, Reason,
-};
+use regency_leader_core::session::message::{AttachRefusal, Reason};
 use regency_leader_core::session::{
     Action, AttachRequest, Input, LeaderContext, Notice, ProposalFailure, ProposalFailureCause,
     Session,
@@ -22,25 +23,19 @@ use regency_leader_core::session::{
 use regency_raft_store::ProposeError;
 use regency_rpc::AgentMessages;
 use regency_rpc::proto::regency::agent::v1 as wire;
-use regency_rpc::proto::regency::agent::v1::agent_message::Message as FromAgent;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
 use regency_state::{Command, Verdict};
 use regency_telemetry::ClusterEvent;
 use regency_types::{AgentId, DurationMs};
-use regency_wire::v1::scheduler::Event;
-use regency_workload::framework::is_builtin_id;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep_until;
 
-use super::agent_sender::{AgentSender, FREE_SLOTS_FOR_MESSAGE, SessionEnded};
+use super::agent_sender::{AgentSender, SessionEnded};
 use super::pings::{Pinger, ms};
 use super::resync::ResyncParts;
 use super::send_queue::SendQueue;
-use super::{authorize, backlog, convert, executor, incoming, notices, outgoing};
-use crate::failpoint::failpoint;
+use super::{authorize, notices};
 use crate::leader::{AttachmentEnd, Leader, Mail, Mailbox};
-use crate::metrics::mesos::{self, Count, count_either};
-use crate::secrets::delivery;
 
 /// The request of an agent that may attach now.
 pub(super) struct AdmittedAgent {
@@ -103,34 +98,15 @@ impl<'a> SessionDriver<'a> {
         admission: Box<AdmittedAgent>,
         incoming: &mut AgentMessages,
     ) -> Result<(), SessionEnded> {
-        let context = leader_context(leader, &admission.attach);
         let mailbox = Arc::new(Mailbox::default());
-        // First the attach request is answered. The loop below then handles one event at a time.
-        let beginning = Box::pin(async {
-            // The box is moved into a temporary, which is freed at the end of this statement. Without the braces, only
-            // its fields would be moved, and the allocation would stay.
-            let AdmittedAgent {
-                attach,
-                pings,
-                permit,
-            } = *{ admission };
-            let (session, actions) = Session::begin(context, attach, &leader.state().state);
-            let mut driver = Box::new(Self {
-                leader,
-                sender,
-                certificate_name,
-                session,
-                pings,
-                mailbox: Arc::clone(&mailbox),
-                attachment: None,
-                resync_parts: ResyncParts::default(),
-                send_queue: SendQueue::default(),
-            });
-            driver.execute_actions(actions).await?;
-            drop(permit);
-            Ok(driver)
-        });
-        let mut driver = beginning.await?;
+        let mut driver = Box::pin(Self::answer_attach(
+            leader,
+            sender,
+            certificate_name,
+            admission,
+            &mailbox,
+        ))
+        .await?;
         let arrivals = incoming.arrivals();
         loop {
             let step = tokio::select! {
@@ -173,72 +149,35 @@ impl<'a> SessionDriver<'a> {
         }
     }
 
-    /// Handles a message together with the reports that wait behind it.
-    async fn handle_with_backlog(
-        &mut self,
-        mut first: wire::AgentMessage,
-        incoming: &mut AgentMessages,
-    ) -> Result<(), SessionEnded> {
-        let mut stream_status = Ok(());
-        // Yields the messages that have already arrived, without waiting for more.
-        let arrived = std::iter::from_fn(|| match incoming.message().now_or_never()? {
-            Ok(Some(message)) => Some(message),
-            Ok(None) | Err(_) => {
-                stream_status = Err(SessionEnded);
-                None
-            }
+    /// Begins the session, and holds the admission permit until the agent has its answer.
+    async fn answer_attach(
+        leader: &'a Leader,
+        sender: &'a AgentSender,
+        certificate_name: Option<&'a str>,
+        admission: Box<AdmittedAgent>,
+        mailbox: &Arc<Mailbox>,
+    ) -> Result<Box<Self>, SessionEnded> {
+        let context = leader_context(leader, &admission.attach);
+        let AdmittedAgent {
+            attach,
+            pings,
+            permit,
+        } = *admission;
+        let (session, actions) = Session::begin(context, attach, &leader.state().state);
+        let mut driver = Box::new(Self {
+            leader,
+            sender,
+            certificate_name,
+            session,
+            pings,
+            mailbox: Arc::clone(mailbox),
+            attachment: None,
+            resync_parts: ResyncParts::default(),
+            send_queue: SendQueue::default(),
         });
-        let unmerged = backlog::merge_reports(&mut first, arrived);
-        for message in std::iter::once(first).chain(unmerged) {
-            self.handle_message(message).await?;
-        }
-        stream_status
-    }
-
-    /// Handles a message of the agent, which may be a part of a resync.
-    async fn handle_message(&mut self, message: wire::AgentMessage) -> Result<(), SessionEnded> {
-        self.record_contact();
-        self.record_health_from_pong(&message).await?;
-        self.handle_input(Input::Contact).await?;
-        let Some(part) = message.message else {
-            return Ok(());
-        };
-        let joined = self.resync_parts.join(part).map_err(|error| {
-            tracing::warn!(agent_id = ?self.session.agent(), %error, "invalid message from agent");
-            SessionEnded
-        });
-        if let Some(message) = joined? {
-            let _in_progress = mesos::MESSAGES.enter();
-            self.handle_complete_message(message).await?;
-        }
-        Ok(())
-    }
-
-    /// Records the agent's faults, discovery status and notices. A pong without `faults` leaves them as they were.
-    async fn record_health_from_pong(
-        &mut self,
-        message: &wire::AgentMessage,
-    ) -> Result<(), SessionEnded> {
-        let Some(FromAgent::Pong(pong)) = &message.message else {
-            return Ok(());
-        };
-        let Some(faults) = &pong.faults else {
-            return Ok(());
-        };
-        if let Some(agent) = self.session.agent() {
-            let notices = convert::notices(&pong.notices);
-            self.leader.attachments.set_notices(agent, notices);
-        }
-        match (convert::faults(faults), convert::unbound_ports(faults)) {
-            (Ok(fault_names), Ok(unbound_ports)) => {
-                self.session.set_faults(fault_names);
-                self.session.set_discovery(unbound_ports.as_deref());
-                Ok(())
-            }
-            (Err(error), _) | (_, Err(error)) => {
-                self.handle_input(Input::Invalid(error.to_string())).await
-            }
-        }
+        driver.execute_actions(actions).await?;
+        drop(permit);
+        Ok(driver)
     }
 
     /// Whether the agent sent no byte for the whole timeout, while this leader listened.
@@ -408,163 +347,6 @@ impl<'a> SessionDriver<'a> {
                 .request_partial_round([agent.clone()]);
         }
         notices::log_and_count(&self.session, notice);
-    }
-
-    /// Replaces the names of secrets in a launch by their values. Only apps and jobs, whose frameworks have reserved
-    /// ids, get stored secrets: no other task was checked against the ACL `use_secrets`.
-    fn with_secrets(leader: &Leader, mut command: NumberedInstruction) -> NumberedInstruction {
-        if let Instruction::Launch {
-            launch, task_info, ..
-        } = &mut command.instruction
-            && is_builtin_id(launch.task.framework.as_str())
-            && let Err(error) = delivery::resolve(
-                &leader.state().state,
-                &leader.config.secret_keys.keyring(),
-                task_info,
-            )
-        {
-            tracing::warn!(task_id = %launch.task.task, %error, "cannot resolve secrets of task");
-        }
-        command
-    }
-
-    /// Sends as much of the queue as the stream has room for.
-    async fn flush(&mut self) -> Result<(), SessionEnded> {
-        let leader = self.leader;
-        while self.sender.has_room(FREE_SLOTS_FOR_MESSAGE) {
-            let next = self
-                .send_queue
-                .pop(|it| outgoing::command(Self::with_secrets(leader, it)));
-            let Some(message) = next else { break };
-            failpoint!(before_commands(&message));
-            self.sender.send(message).await?;
-        }
-        if self.send_queue.is_overfull() {
-            tracing::warn!(agent_id = ?self.session.agent(), "agent does not read its messages; closing its stream");
-            return Err(SessionEnded);
-        }
-        Ok(())
-    }
-
-    async fn send(&mut self, message: OutboundMessage) -> Result<(), SessionEnded> {
-        let message = match message {
-            OutboundMessage::Commands(commands) => {
-                self.send_queue.push_commands(commands);
-                return self.flush().await;
-            }
-            OutboundMessage::ReportsCommitted(report_seq) => {
-                failpoint!(before("reports-committed"));
-                ToAgent::ReportsCommitted(wire::ReportsCommitted { report_seq })
-            }
-            OutboundMessage::Attached {
-                agent,
-                applied_report_seq,
-                adoption,
-                master_hostname,
-            } => ToAgent::Attached(wire::Attached {
-                agent_id: agent.to_string(),
-                applied_report_seq,
-                ping_interval_ms: self.pings.wire_schedule().interval_ms,
-                ping_timeout_ms: self.pings.wire_schedule().timeout_ms,
-                reattach_spread_ms: self.pings.wire_schedule().reattach_spread_ms,
-                adoption: adoption.map(outgoing::adoption),
-                master_hostname,
-            }),
-            OutboundMessage::ResyncRequest { inventory } => {
-                ToAgent::ResyncRequest(wire::ResyncRequest {
-                    inventory,
-                    // The agent may split its answer into several messages.
-                    parts: true,
-                    known_volumes: if inventory {
-                        self.known_volumes()
-                    } else {
-                        Vec::new()
-                    },
-                })
-            }
-            OutboundMessage::DrainNotice(drain) => ToAgent::DrainNotice(wire::DrainNotice {
-                drain: drain.map(outgoing::drain),
-            }),
-            OutboundMessage::Reservations(resources) => ToAgent::Reservations(wire::Reservations {
-                resources: outgoing::encoded_resources(&resources),
-            }),
-            OutboundMessage::Shutdown(reason) => ToAgent::Shutdown(wire::Shutdown { reason }),
-        };
-        self.send_queue.push(message);
-        self.flush().await
-    }
-
-    /// The agent's volumes according to the state. They go with a request for an inventory (a resync that also describes
-    /// the tasks), so that the agent reports those with data even if its own record lacks them.
-    fn known_volumes(&self) -> Vec<bytes::Bytes> {
-        let applied = self.leader.state();
-        let record = self.session.agent().and_then(|id| applied.state.agent(id));
-        record.map_or_else(Vec::new, |agent| {
-            outgoing::encoded_resources(&agent.checkpointed.persistent_volumes())
-        })
-    }
-
-    /// Converts a message from the agent and passes it to the session.
-    async fn handle_complete_message(&mut self, message: FromAgent) -> Result<(), SessionEnded> {
-        let Some(agent) = self.session.agent() else {
-            return Err(SessionEnded);
-        };
-        let applied = self.leader.state();
-        let status_bytes_max =
-            reports::status_bytes_max(self.leader.consensus.proposal_bytes_max());
-        let inbound = match message {
-            FromAgent::Attach(_) | FromAgent::WatchLeader(_) => Err("attached already".to_owned()),
-            FromAgent::Pong(wire::Pong { command_seq, .. }) => {
-                Ok(InboundMessage::Pong { command_seq })
-            }
-            FromAgent::Reports(reports) => {
-                incoming::reports(reports, status_bytes_max).map_err(|error| error.to_string())
-            }
-            FromAgent::ExecutorExits(exits) => {
-                incoming::exits(exits).map_err(|error| error.to_string())
-            }
-            FromAgent::Resync(resync) => {
-                let inbound = incoming::resync(
-                    resync,
-                    agent,
-                    &applied.state,
-                    &self.leader.config,
-                    status_bytes_max,
-                );
-                inbound.map_err(|error| error.to_string())
-            }
-            FromAgent::ExecutorMessage(message) => {
-                self.forward_to_framework(agent, message);
-                return Ok(());
-            }
-        };
-        let input = match inbound {
-            Ok(inbound) => {
-                notices::count_message(&inbound, &applied.state);
-                Input::Message(inbound)
-            }
-            Err(message) => Input::Invalid(message),
-        };
-        drop(applied);
-        self.handle_input(input).await
-    }
-
-    /// Forwards an executor's message to its framework: immediately or never, as in Mesos.
-    fn forward_to_framework(&self, agent: &AgentId, message: wire::ExecutorMessage) {
-        let Ok(executor_key) = executor::read_sender(&message) else {
-            return;
-        };
-        let stream = self.leader.streams.get(&executor_key.framework);
-        mesos::count(Count::MessagesExecutorToFramework);
-        count_either(
-            stream.is_some(),
-            Count::ValidExecutorMessages,
-            Count::InvalidExecutorMessages,
-        );
-        if let Some(stream) = stream {
-            let executor = (&executor_key.executor).into();
-            stream.send(&Event::message(agent.into(), executor, message.data));
-        }
     }
 }
 

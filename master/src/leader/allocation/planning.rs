@@ -61,8 +61,6 @@ impl AllocationRounds {
         mesos::ALLOCATION_RUN_LATENCY.record(waited);
         record_stage("wait", waited);
 
-        // Step 1: read the state, and the demands of the engines.
-        //
         // The pending SUBSCRIBE call is read before the state, so that the state contains every earlier subscription.
         let subscription = leader.allocation_requests.sole_pending_subscription();
         let engines = leader
@@ -88,15 +86,11 @@ impl AllocationRounds {
             },
         };
 
-        // Step 2: build the allocator's view of the agents and the connected frameworks.
         let selected_agents = self.select_agents(round, &inputs);
         self.tracker
             .follow(&state, leader.attachments.take_changes());
-        let streams = leader.streams.all().into_iter();
-        let connected: BTreeSet<FrameworkId> = streams
-            .map(|stream| stream.framework.clone())
-            .chain(new_framework)
-            .collect();
+        let mut connected = connected_frameworks(leader);
+        connected.extend(new_framework);
         if leader.attachments.n_attached() == 0 || connected.is_empty() {
             // Mesos counts empty rounds too, so the metric shows that the allocator is alive.
             record_allocation(started);
@@ -106,26 +100,13 @@ impl AllocationRounds {
         let mut view = self
             .tracker
             .view(selected_agents.as_ref(), &connected, is_remote);
-        set_offer_minimums(&state, &mut view);
-        self.exclusions.apply_to(&state, &mut view);
-        // A framework whose offer of an agent has just expired does not get that agent right back.
-        leader.held_offers().exclude(&mut view, now);
-        let is_full_round = round.agents.is_none();
-        leader
-            .decline_history()
-            .annotate(&mut view, is_full_round, now);
+        self.add_offer_restrictions(&mut view, leader, &state, round, now);
         record_stage("view", started.elapsed());
 
-        // Step 3: run the planner, and limit its offers if necessary.
         let planning_start = Instant::now();
         let mut plan = self.run_planner(leader, inputs, view, now);
         let mut offers = std::mem::take(&mut plan.offers);
-        // An overloaded leader makes only a few offers, since more would only lengthen its queues.
-        if leader.is_backed_up() {
-            // Offers are sorted by quota and share, so the most urgent ones remain.
-            count_withheld(offers.len().saturating_sub(OVERLOAD_OFFERS_MAX));
-            offers.truncate(OVERLOAD_OFFERS_MAX);
-        }
+        limit_if_overloaded(leader, &mut offers);
         leader.decline_history().record_offers(&offers);
         ::metrics::histogram!(metrics::ALLOCATION_SECONDS).record(started.elapsed());
         record_stage("plan", planning_start.elapsed());
@@ -156,6 +137,23 @@ impl AllocationRounds {
         Some(agents)
     }
 
+    /// Adds what keeps a framework from getting an agent: its minimum offers, constraints, expired offers and declines.
+    fn add_offer_restrictions(
+        &mut self,
+        view: &mut ClusterView,
+        leader: &Leader,
+        state: &State,
+        round: &DueRound,
+        now: ClusterTime,
+    ) {
+        set_offer_minimums(state, view);
+        self.exclusions.apply_to(state, view);
+        // A framework whose offer of an agent has just expired does not get that agent right back.
+        leader.held_offers().exclude(view, now);
+        let is_full_round = round.agents.is_none();
+        leader.decline_history().annotate(view, is_full_round, now);
+    }
+
     /// Runs the planner. If it panics, the plan is empty, and the engines are left out for `PANIC_PAUSE`.
     fn run_planner(
         &mut self,
@@ -183,6 +181,20 @@ impl AllocationRounds {
             self.engines_paused_until = now + PANIC_PAUSE;
             Plan::default()
         })
+    }
+}
+
+fn connected_frameworks(leader: &Leader) -> BTreeSet<FrameworkId> {
+    let streams = leader.streams.all().into_iter();
+    streams.map(|stream| stream.framework.clone()).collect()
+}
+
+/// An overloaded leader makes only a few offers, since more would only lengthen its queues.
+fn limit_if_overloaded(leader: &Leader, offers: &mut Vec<regency_allocator::OfferPlan>) {
+    if leader.is_backed_up() {
+        // Offers are sorted by quota and share, so the most urgent ones remain.
+        count_withheld(offers.len().saturating_sub(OVERLOAD_OFFERS_MAX));
+        offers.truncate(OVERLOAD_OFFERS_MAX);
     }
 }
 

@@ -1,0 +1,110 @@
+//! The sending side of a session's driver: messages for the agent are converted, queued, and sent as its stream has
+//! room. Secrets are filled into a launch when it leaves the queue.
+
+use regency_leader_core::session::message::{Instruction, NumberedInstruction, OutboundMessage};
+use regency_rpc::proto::regency::agent::v1 as wire;
+use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
+use regency_workload::framework::is_builtin_id;
+
+use super::SessionDriver;
+use crate::failpoint::failpoint;
+use crate::leader::Leader;
+use crate::rpc::agent_sender::{FREE_SLOTS_FOR_MESSAGE, SessionEnded};
+use crate::rpc::outgoing;
+use crate::secrets::delivery;
+
+impl SessionDriver<'_> {
+    pub(super) async fn send(&mut self, message: OutboundMessage) -> Result<(), SessionEnded> {
+        let message = match message {
+            OutboundMessage::Commands(commands) => {
+                self.send_queue.push_commands(commands);
+                return self.flush().await;
+            }
+            OutboundMessage::ReportsCommitted(report_seq) => {
+                failpoint!(before("reports-committed"));
+                ToAgent::ReportsCommitted(wire::ReportsCommitted { report_seq })
+            }
+            OutboundMessage::Attached {
+                agent,
+                applied_report_seq,
+                adoption,
+                master_hostname,
+            } => ToAgent::Attached(wire::Attached {
+                agent_id: agent.to_string(),
+                applied_report_seq,
+                ping_interval_ms: self.pings.wire_schedule().interval_ms,
+                ping_timeout_ms: self.pings.wire_schedule().timeout_ms,
+                reattach_spread_ms: self.pings.wire_schedule().reattach_spread_ms,
+                adoption: adoption.map(outgoing::adoption),
+                master_hostname,
+            }),
+            OutboundMessage::ResyncRequest { inventory } => {
+                ToAgent::ResyncRequest(wire::ResyncRequest {
+                    inventory,
+                    // The agent may split its answer into several messages.
+                    parts: true,
+                    known_volumes: if inventory {
+                        self.known_volumes()
+                    } else {
+                        Vec::new()
+                    },
+                })
+            }
+            OutboundMessage::DrainNotice(drain) => ToAgent::DrainNotice(wire::DrainNotice {
+                drain: drain.map(outgoing::drain),
+            }),
+            OutboundMessage::Reservations(resources) => ToAgent::Reservations(wire::Reservations {
+                resources: outgoing::encoded_resources(&resources),
+            }),
+            OutboundMessage::Shutdown(reason) => ToAgent::Shutdown(wire::Shutdown { reason }),
+        };
+        self.send_queue.push(message);
+        self.flush().await
+    }
+
+    /// The agent's volumes according to the state. They go with a request for an inventory (a resync that also describes
+    /// the tasks), so that the agent reports those with data even if its own record lacks them.
+    fn known_volumes(&self) -> Vec<bytes::Bytes> {
+        let applied = self.leader.state();
+        let record = self.session.agent().and_then(|id| applied.state.agent(id));
+        record.map_or_else(Vec::new, |agent| {
+            outgoing::encoded_resources(&agent.checkpointed.persistent_volumes())
+        })
+    }
+
+    /// Sends as much of the queue as the stream has room for.
+    pub(super) async fn flush(&mut self) -> Result<(), SessionEnded> {
+        let leader = self.leader;
+        while self.sender.has_room(FREE_SLOTS_FOR_MESSAGE) {
+            let next = self
+                .send_queue
+                .pop(|it| outgoing::command(with_secrets(leader, it)));
+            let Some(message) = next else { break };
+            failpoint!(before_commands(&message));
+            self.sender.send(message).await?;
+        }
+        if self.send_queue.is_overfull() {
+            tracing::warn!(agent_id = ?self.session.agent(), "agent does not read its messages; closing its stream");
+            return Err(SessionEnded);
+        }
+        Ok(())
+    }
+}
+
+/// Replaces the names of secrets in a launch by their values. Only apps and jobs, whose frameworks have reserved
+/// ids, get stored secrets: no other task was checked against the ACL `use_secrets`.
+fn with_secrets(leader: &Leader, mut command: NumberedInstruction) -> NumberedInstruction {
+    if let Instruction::Launch {
+        launch, task_info, ..
+    } = &mut command.instruction
+        && is_builtin_id(launch.task.framework.as_str())
+        && let Err(error) = delivery::resolve(
+            &leader.state().state,
+            &leader.config.secret_keys.keyring(),
+            task_info,
+        )
+    {
+        tracing::warn!(task_id = %launch.task.task, %error, "cannot resolve secrets of task");
+    }
+    command
+}
