@@ -7,12 +7,11 @@ use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse;
 use regency_agent_core::Exit;
 use regency_auth::Caller;
-use regency_resources::Resources;
 use regency_wire::v1::agent::call::{GetContainers, Type};
 use regency_wire::v1::agent::{Call, Response as Answer, response};
 use regency_wire::{ContentType, v1};
 
-use super::container_stats::{self, ContainerOwner, ContainerStats};
+use super::container_stats::{self, ContainerStats};
 use super::context::OperatorContext;
 use super::launch::{LaunchCall, launch};
 use super::lookup;
@@ -49,8 +48,15 @@ pub(super) async fn dispatch(
 ) -> Result<Response<Body>, HttpError> {
     let ok = || Ok(StatusCode::OK.into_response());
     match call_type {
-        Type::WaitNestedContainer | Type::WaitContainer => {
-            wait(operator, client, call, call_type, accept).await
+        Type::WaitNestedContainer => {
+            let id = call.wait_nested_container.unwrap_or_default().container_id;
+            let outcome = wait(operator, client, "wait_nested_container", &id).await?;
+            Ok(v1_response(accept, &wait_nested_answer(outcome)))
+        }
+        Type::WaitContainer => {
+            let id = call.wait_container.unwrap_or_default().container_id;
+            let outcome = wait(operator, client, "wait_container", &id).await?;
+            Ok(v1_response(accept, &wait_answer(outcome)))
         }
         Type::KillNestedContainer => {
             let call = call.kill_nested_container.unwrap_or_default();
@@ -160,24 +166,13 @@ async fn remove(
 async fn wait(
     operator: &Arc<OperatorContext>,
     client: &Client,
-    call: Call,
-    call_type: Type,
-    accept: ContentType,
-) -> Result<Response<Body>, HttpError> {
-    let (field, id) = match call_type {
-        Type::WaitNestedContainer => (
-            "wait_nested_container",
-            call.wait_nested_container.unwrap_or_default().container_id,
-        ),
-        _ => (
-            "wait_container",
-            call.wait_container.unwrap_or_default().container_id,
-        ),
-    };
-    let name = authorized_name(operator, client, Operation::Wait, field, &id).await?;
+    field: &str,
+    id: &v1::ContainerId,
+) -> Result<response::WaitContainer, HttpError> {
+    let name = authorized_name(operator, client, Operation::Wait, field, id).await?;
     let Termination { exit, limitation } = operator.containers.wait(&name).await?;
     let exit_status = task_status::wait_status(exit);
-    let text = match (&limitation, exit) {
+    let message = match (&limitation, exit) {
         (Some(limitation), _) => Some(limitation.message.clone()),
         (None, Exit::Exited(_) | Exit::Container(_)) => None,
         (None, Exit::Signaled(_) | Exit::NotStarted | Exit::Lost) => Some(exit.message()),
@@ -191,31 +186,35 @@ async fn wait(
         .map(|limitation| task_status::reason_to_wire(limitation.kind.reason()) as i32);
     let limitation =
         limitation.and_then(|limitation| task_status::decode_limitation(&limitation.resources));
-    let mut answer = Answer::default();
-    let kind = match call_type {
-        Type::WaitNestedContainer => {
-            answer.wait_nested_container = Some(response::WaitNestedContainer {
-                exit_status,
-                state,
-                reason,
-                limitation,
-                message: text,
-            });
-            response::Type::WaitNestedContainer
-        }
-        _ => {
-            answer.wait_container = Some(response::WaitContainer {
-                exit_status,
-                state,
-                reason,
-                limitation,
-                message: text,
-            });
-            response::Type::WaitContainer
-        }
-    };
-    answer.r#type = Some(kind as i32);
-    Ok(v1_response(accept, &answer))
+    Ok(response::WaitContainer {
+        exit_status,
+        state,
+        reason,
+        limitation,
+        message,
+    })
+}
+
+fn wait_answer(outcome: response::WaitContainer) -> Answer {
+    Answer {
+        r#type: Some(response::Type::WaitContainer as i32),
+        wait_container: Some(outcome),
+        ..Answer::default()
+    }
+}
+
+fn wait_nested_answer(outcome: response::WaitContainer) -> Answer {
+    Answer {
+        r#type: Some(response::Type::WaitNestedContainer as i32),
+        wait_nested_container: Some(response::WaitNestedContainer {
+            exit_status: outcome.exit_status,
+            state: outcome.state,
+            reason: outcome.reason,
+            limitation: outcome.limitation,
+            message: outcome.message,
+        }),
+        ..Answer::default()
+    }
 }
 
 /// Returns the containers that GET_CONTAINERS asks for.
@@ -234,11 +233,7 @@ pub(super) async fn list(
     if call.show_nested != Some(true) {
         containers.retain(|stats| stats.id.parent.is_none());
     }
-    // Next come the containers that operators launched. A nested one belongs to the owner of its outermost container.
-    let owners: Vec<(String, Option<ContainerOwner>)> = containers
-        .iter()
-        .map(|stats| (stats.id.value.clone(), stats.owner.clone()))
-        .collect();
+    let mut launched_by_operators = Vec::new();
     for container in operator.containers.list() {
         let is_requested = if container.name.is_nested() {
             call.show_nested
@@ -248,13 +243,12 @@ pub(super) async fn list(
         if is_requested != Some(true) {
             continue;
         }
-        let owner = owners
+        let outermost = containers
             .iter()
-            .find(|(root, _)| root == container.name.root());
+            .find(|stats| stats.id.value == container.name.root());
         let id = container.name.to_wire();
-        let limits: &Resources = &container.resources;
-        containers.push(ContainerStats {
-            owner: owner.and_then(|(_, owner)| owner.clone()),
+        launched_by_operators.push(ContainerStats {
+            owner: outermost.and_then(|stats| stats.owner.clone()),
             status: v1::ContainerStatus {
                 container_id: Some(id.clone()),
                 network_infos: vec![task_status::network_info(view.constants.address.ip())],
@@ -264,12 +258,13 @@ pub(super) async fn list(
             statistics: container_stats::process_statistics(
                 &processes,
                 container.process,
-                limits,
+                &container.resources,
                 now,
             ),
             id,
         });
     }
+    containers.extend(launched_by_operators);
     containers.retain(|stats| stats.is_visible_to(caller));
     operator.with_cgroup_usage(containers).await
 }

@@ -32,16 +32,16 @@ const TASK_COUNTERS: [(&str, TaskState); 5] = [
 ];
 
 /// Mesos keys that are copied from this process' Prometheus metrics, with their names and labels there.
-const COPIED_METRICS: [(&str, &str, &str); 15] = [
+const COPIED_METRICS: [(&str, &str, Series); 15] = [
     (
         "containerizer/fetcher/cache_size_total_bytes",
         metrics::FETCH_CACHE_LIMIT_BYTES,
-        "",
+        UNLABELLED,
     ),
     (
         "containerizer/fetcher/cache_size_used_bytes",
         metrics::FETCH_CACHE_BYTES,
-        "",
+        UNLABELLED,
     ),
     (
         "containerizer/fetcher/task_fetches_succeeded",
@@ -56,18 +56,22 @@ const COPIED_METRICS: [(&str, &str, &str); 15] = [
     (
         "slave/container_launch_errors",
         metrics::LAUNCH_FAILURES_TOTAL,
-        "",
+        UNLABELLED,
     ),
     (
         "slave/executors_terminated",
         metrics::EXECUTORS_ENDED_TOTAL,
-        "",
+        UNLABELLED,
     ),
-    ("slave/recovery_time_secs", metrics::RECOVERY_SECONDS, ""),
+    (
+        "slave/recovery_time_secs",
+        metrics::RECOVERY_SECONDS,
+        UNLABELLED,
+    ),
     (
         "slave/invalid_status_updates",
         metrics::UPDATES_REFUSED_TOTAL,
-        "",
+        UNLABELLED,
     ),
     (
         "slave/valid_framework_messages",
@@ -89,22 +93,33 @@ const COPIED_METRICS: [(&str, &str, &str); 15] = [
         metrics::SANDBOX_REMOVALS_TOTAL,
         FAILED,
     ),
-    ("gc/path_removals_pending", metrics::SANDBOXES_KEPT, ""),
+    (
+        "gc/path_removals_pending",
+        metrics::SANDBOXES_KEPT,
+        UNLABELLED,
+    ),
     (
         "slave/executor_directory_max_allowed_age_secs",
         metrics::SANDBOX_AGE_MAX_SECONDS,
-        "",
+        UNLABELLED,
     ),
     (
         "slave/valid_status_updates",
         metrics::UPDATES_TOTAL,
-        SUM_OVER_LABELS,
+        Series::SumOfAll,
     ),
 ];
-/// Stands for the sum of all series of a metric.
-const SUM_OVER_LABELS: &str = "*";
-const SUCCEEDED: &str = "{result=\"succeeded\"}";
-const FAILED: &str = "{result=\"failed\"}";
+
+/// The series of a metric that a value is taken from.
+#[derive(Clone, Copy)]
+enum Series {
+    WithLabels(&'static str),
+    SumOfAll,
+}
+
+const UNLABELLED: Series = Series::WithLabels("");
+const SUCCEEDED: Series = Series::WithLabels("{result=\"succeeded\"}");
+const FAILED: Series = Series::WithLabels("{result=\"failed\"}");
 
 /// Counters of events that cannot happen in this agent; always 0.
 const ALWAYS_ZERO: [&str; 7] = [
@@ -146,13 +161,6 @@ pub(super) fn snapshot(
     for (key, state) in TASK_GAUGES {
         set(key, states.get(&state).copied().unwrap_or(0) as f64);
     }
-    for (key, state) in TASK_COUNTERS {
-        let labels = format!("{{{}=\"{}\"}}", metrics::STATE, state.name());
-        set(
-            key,
-            metric_value(prometheus_text, metrics::UPDATES_TOTAL, &labels),
-        );
-    }
 
     let mut used = Resources::empty();
     for executor in frameworks
@@ -161,29 +169,36 @@ pub(super) fn snapshot(
     {
         used += &executor.allocated();
     }
-    let ExecutorCounts {
-        running,
-        registering,
-        terminating,
-    } = count_executors(view);
-    set("slave/executors_running", running as f64);
-    set("slave/executors_registering", registering as f64);
-    set("slave/executors_terminating", terminating as f64);
+    let executors = count_executors(view);
+    set("slave/executors_running", executors.running as f64);
+    set("slave/executors_registering", executors.registering as f64);
+    set("slave/executors_terminating", executors.terminating as f64);
 
-    for (key, name, labels) in COPIED_METRICS {
-        let value = match labels {
-            SUM_OVER_LABELS => metric_sum(prometheus_text, name),
-            labels => metric_value(prometheus_text, name, labels),
-        };
-        set(key, value);
-    }
     for key in ALWAYS_ZERO {
         set(key, 0.0);
     }
+    keys.extend(copied_from_prometheus(prometheus_text));
     keys.extend(resource_metrics(total, &used));
     // Host statistics that cannot be read are omitted.
     if let Ok(machine) = SystemStats::measure() {
         keys.extend(machine.mesos_metrics());
+    }
+    keys
+}
+
+fn copied_from_prometheus(prometheus_text: &str) -> BTreeMap<String, f64> {
+    let mut keys = BTreeMap::new();
+    for (key, state) in TASK_COUNTERS {
+        let labels = format!("{{{}=\"{}\"}}", metrics::STATE, state.name());
+        let value = metric_value(prometheus_text, metrics::UPDATES_TOTAL, &labels);
+        keys.insert(key.to_owned(), value);
+    }
+    for (key, name, series) in COPIED_METRICS {
+        let value = match series {
+            Series::WithLabels(labels) => metric_value(prometheus_text, name, labels),
+            Series::SumOfAll => metric_sum(prometheus_text, name),
+        };
+        keys.insert(key.to_owned(), value);
     }
     keys
 }

@@ -68,7 +68,7 @@ pub(crate) fn routes(operator: Arc<OperatorContext>) -> Router {
         ("/logging/toggle", any(logging::toggle)),
         ("/files/browse", any(files::http::browse)),
         ("/files/read", any(files::http::read)),
-        ("/files/download", any(files::http::download)),
+        ("/files/download", any(files::download::serve)),
         ("/files/debug", any(files::http::debug)),
         ("/metrics", any(endpoints::metrics)),
         ("/regency/security", any(endpoints::security)),

@@ -1,37 +1,24 @@
-//! Handlers of `/files/browse`, `/files/read`, `/files/download` and `/files/debug`.
+//! Handlers of `/files/browse`, `/files/read` and `/files/debug`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::extract::{Query, State};
-use axum::http::header::{
-    ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, RANGE,
-};
-use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
-use axum::response::IntoResponse;
+use axum::http::Response;
 use regency_auth::Caller;
 use regency_wire::legacy::decode_whole_characters;
 use regency_wire::v1;
 use serde_json::{Value as Json, json};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 
-use super::open_file::OpenFile;
 use super::{FileBrowser, virtual_path};
 use crate::api::error::HttpError;
 use crate::api::operator::context::OperatorContext;
 use crate::api::operator::reply::{Parameters, json_response};
 use crate::api::operator::visibility;
-use crate::metrics;
 use crate::state::model;
 
-/// Bytes per read of a download.
-const CHUNK_BYTES: usize = 64 * 1024;
-/// Chunks read ahead of what the client takes.
-const CHUNKS_AHEAD: usize = 4;
-
-fn path_parameter(parameters: &Parameters) -> Result<&String, HttpError> {
+pub(super) fn path_parameter(parameters: &Parameters) -> Result<&String, HttpError> {
     let path = parameters.get("path").filter(|path| !path.is_empty());
     path.ok_or_else(|| HttpError::bad_request("Expecting 'path=value' in query."))
 }
@@ -114,133 +101,6 @@ fn byte_count_parameter(parameters: &Parameters, name: &str) -> Result<Option<u6
     }
 }
 
-pub(crate) async fn download(
-    State(operator): State<Arc<OperatorContext>>,
-    caller: Caller,
-    Query(parameters): Query<Parameters>,
-    headers: HeaderMap,
-) -> Result<Response<Body>, HttpError> {
-    let path = path_parameter(&parameters)?.clone();
-    let permit = Arc::clone(&operator.downloads).try_acquire_owned();
-    let permit = permit.map_err(|_| {
-        HttpError::unavailable(
-            "as many downloads as --files-downloads-max allows are under way; try later",
-        )
-    })?;
-    let files = FileBrowser::for_caller(&operator, &caller).await?;
-    let file_path = path.clone();
-    let file = operator
-        .run_blocking(move || files.open(&file_path))
-        .await??;
-    // The start of a task's output is gone once rotation has removed its oldest file.
-    let first = file.first_kept_offset();
-    let size = file.size();
-    let range = headers.get(RANGE).and_then(|range| range.to_str().ok());
-    let (status, start, end) = match range.and_then(|range| parse_range(range, size)) {
-        // No range, or a malformed one, which is ignored (RFC 9110).
-        None => (StatusCode::OK, first, size),
-        Some(Ok((start, end))) if start >= first => (StatusCode::PARTIAL_CONTENT, start, end),
-        // The range does not exist or is no longer kept; /files/read reports where the remaining data begins.
-        Some(_) => {
-            let mut response = StatusCode::RANGE_NOT_SATISFIABLE.into_response();
-            set_header(&mut response, CONTENT_RANGE, &format!("bytes */{size}"));
-            return Ok(response);
-        }
-    };
-    let (chunks, body) = mpsc::channel::<std::io::Result<Bytes>>(CHUNKS_AHEAD);
-    tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        send_chunks(&file, start, end, &chunks);
-    });
-    let mut response = Response::new(Body::from_stream(ReceiverStream::new(body)));
-    *response.status_mut() = status;
-    let name = path.rsplit('/').next().unwrap_or_default();
-    let name = quotable_file_name(name);
-    set_header(&mut response, CONTENT_TYPE, "application/octet-stream");
-    set_header(&mut response, ACCEPT_RANGES, "bytes");
-    set_header(&mut response, CONTENT_LENGTH, &(end - start).to_string());
-    set_header(
-        &mut response,
-        CONTENT_DISPOSITION,
-        &format!("attachment; filename=\"{name}\""),
-    );
-    if status == StatusCode::PARTIAL_CONTENT {
-        let range = format!("bytes {start}-{}/{size}", end - 1);
-        set_header(&mut response, CONTENT_RANGE, &range);
-    }
-    Ok(response)
-}
-
-/// Sends the bytes `start..end` of `file`, until a read fails or the client disconnects. Blocks.
-fn send_chunks(
-    file: &OpenFile,
-    start: u64,
-    end: u64,
-    chunks: &mpsc::Sender<std::io::Result<Bytes>>,
-) {
-    let mut position = start;
-    while position < end {
-        // If the file has shrunk, the announced length cannot be sent.
-        let chunk = match file.read_at(position, (end - position).min(CHUNK_BYTES as u64)) {
-            Ok(chunk) if chunk.is_empty() => Err(std::io::ErrorKind::UnexpectedEof.into()),
-            Ok(chunk) => Ok(Bytes::from(chunk)),
-            Err(error) => Err(error),
-        };
-        let n_sent = chunk.as_ref().map_or(0, Bytes::len) as u64;
-        ::metrics::counter!(metrics::FILE_BYTES_TOTAL).increment(n_sent);
-        let has_failed = chunk.is_err();
-        if chunks.blocking_send(chunk).is_err() || has_failed {
-            return;
-        }
-        position += n_sent;
-    }
-}
-
-/// Replaces the characters that cannot stand in a quoted string of a header by `_`.
-fn quotable_file_name(name: &str) -> String {
-    let safe = |c: char| match c {
-        '"' | '\\' => '_',
-        ' '..='~' => c,
-        _ => '_',
-    };
-    name.chars().map(safe).collect()
-}
-
-fn set_header(response: &mut Response<Body>, name: axum::http::HeaderName, value: &str) {
-    if let Ok(value) = HeaderValue::from_str(value) {
-        response.headers_mut().insert(name, value);
-    }
-}
-
-/// No byte of the range is in the file.
-#[derive(Debug, PartialEq, Eq)]
-struct Unsatisfiable;
-
-/// Parses a single range, with an exclusive end. `None` when `text` is not a range, or is more than one.
-fn parse_range(text: &str, size: u64) -> Option<Result<(u64, u64), Unsatisfiable>> {
-    let (first, last) = text.strip_prefix("bytes=")?.trim().split_once('-')?;
-    let (start, end) = match (first.trim(), last.trim()) {
-        ("", suffix) => {
-            let suffix: u64 = suffix.parse().ok()?;
-            (size.saturating_sub(suffix), size)
-        }
-        (first, "") => (first.parse().ok()?, size),
-        (first, last) => {
-            let first: u64 = first.parse().ok()?;
-            let last: u64 = last.parse().ok()?;
-            if last < first {
-                return None;
-            }
-            (first, last.saturating_add(1).min(size))
-        }
-    };
-    Some(if start < end {
-        Ok((start, end))
-    } else {
-        Err(Unsatisfiable)
-    })
-}
-
 /// Maps each path that the other handlers accept to its path on the host. A sandbox is accepted under two: a virtual
 /// path, and its own.
 pub(crate) async fn debug(
@@ -270,26 +130,6 @@ pub(crate) async fn debug(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ranges_are_read_as_http_has_them() {
-        for (text, expect) in [
-            ("bytes=0-3", Some(Ok((0, 4)))),
-            ("bytes=2-", Some(Ok((2, 10)))),
-            ("bytes=-3", Some(Ok((7, 10)))),
-            ("bytes=-30", Some(Ok((0, 10)))),
-            ("bytes=5-500", Some(Ok((5, 10)))),
-            ("bytes=10-", Some(Err(Unsatisfiable))),
-            ("bytes=-0", Some(Err(Unsatisfiable))),
-            ("bytes=3-1", None),
-            ("bytes=0-1,4-5", None),
-            ("lines=0-1", None),
-            ("bytes=a-b", None),
-        ] {
-            assert_eq!(parse_range(text, 10), expect, "{text}");
-        }
-        assert_eq!(parse_range("bytes=0-", 0), Some(Err(Unsatisfiable)));
-    }
 
     #[test]
     fn modes_are_written_as_ls_writes_them() {

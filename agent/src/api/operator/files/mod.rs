@@ -3,8 +3,9 @@
 //!
 //! * [`virtual_path`]: maps a requested path to a file. [`open_file`]: reads a file, or a rotated output as one file.
 //! * [`permission`]: authorization by the ACLs. [`search`]: the sandboxes of an executor id.
-//! * [`http`]: the older endpoints. The v1 calls are in `operator::calls`.
+//! * [`http`] and [`download`]: the older endpoints. The v1 calls are in `operator::calls`.
 
+pub(super) mod download;
 pub(super) mod http;
 mod open_file;
 mod permission;
