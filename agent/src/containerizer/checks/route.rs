@@ -114,39 +114,44 @@ impl ProbeRoute {
     /// external check repeats the request at its fallback host. The body is not read; dropping the answer closes the
     /// connection.
     pub(super) async fn get(&self, url: &str) -> anyhow::Result<u16> {
-        let clients = &self.clients;
-        let mut url = Url::parse(url)?;
-        let mut failure_message = format!("no answer of {url}");
-        let port = url.port_or_known_default().unwrap_or_default();
-        let send = |client: &Client, url: &Url| {
-            if self.is_external {
-                client
-                    .get(url.clone())
-                    .header(HOST, format!("{}:{port}", url_host(&clients.hostname)))
-                    .send()
-            } else {
-                client.get(url.clone()).send()
-            }
+        let url = Url::parse(url)?;
+        let error = match self.http_status(self.loopback_client(), &url).await {
+            Ok(status) => return Ok(status),
+            Err(error) => error,
         };
-        let direct_client = if self.is_external {
-            &clients.external
-        } else {
-            &clients.following_redirects
+        let Some(host) = self.fallback_host() else {
+            return Err(error).with_context(|| format!("no answer of {url}"));
         };
-        // A container's loopback can be reached only through the relay, whereas the fallback host is reached directly.
-        let loopback_client = self
-            .relay
-            .as_ref()
-            .map_or(direct_client, |relay| &relay.client);
-        let mut answer = send(loopback_client, &url).await;
-        if answer.is_err()
-            && let Some(host) = self.fallback_host()
-        {
-            url.set_host(Some(&url_host(&host)))?;
-            failure_message = format!("{failure_message}, nor of {url}");
-            answer = send(direct_client, &url).await;
+        let mut fallback_url = url.clone();
+        fallback_url.set_host(Some(&url_host(&host)))?;
+        let fallback_result = self.http_status(self.direct_client(), &fallback_url).await;
+        fallback_result.with_context(|| format!("no answer of {url}, nor of {fallback_url}"))
+    }
+
+    async fn http_status(&self, client: &Client, url: &Url) -> reqwest::Result<u16> {
+        let mut request = client.get(url.clone());
+        if self.is_external {
+            let host = url_host(&self.clients.hostname);
+            let port = url.port_or_known_default().unwrap_or_default();
+            request = request.header(HOST, format!("{host}:{port}"));
         }
-        Ok(answer.context(failure_message)?.status().as_u16())
+        Ok(request.send().await?.status().as_u16())
+    }
+
+    /// A container's loopback can be reached only through the relay.
+    fn loopback_client(&self) -> &Client {
+        match &self.relay {
+            Some(relay) => &relay.client,
+            None => self.direct_client(),
+        }
+    }
+
+    fn direct_client(&self) -> &Client {
+        if self.is_external {
+            &self.clients.external
+        } else {
+            &self.clients.following_redirects
+        }
     }
 }
 

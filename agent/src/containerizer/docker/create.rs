@@ -98,12 +98,9 @@ async fn create_when_reachable(
     let client = &docker.client;
     let mut is_first_attempt = true;
     loop {
-        let result = match pull_if_needed(context, docker, folder, launch).await {
-            Ok(()) => create_once(context, docker, folder, launch, upstreams).await,
-            Err(error) => Err(error),
-        };
-        let Err(error) = result else {
-            return result;
+        let error = match pull_and_create(context, docker, folder, launch, upstreams).await {
+            Ok(container) => return Ok(container),
+            Err(error) => error,
         };
         // A daemon that was restarting may respond again by now; then only the client's error shows that it was down.
         // That text is trusted once, so that an error that always contains it is not retried without end.
@@ -127,13 +124,14 @@ async fn create_when_reachable(
     }
 }
 
-async fn create_once(
+async fn pull_and_create(
     context: &LaunchContext,
     docker: &Docker,
     folder: &Path,
     launch: &DockerLaunch,
     upstreams: &BoundUpstreams,
 ) -> anyhow::Result<String> {
+    pull_if_needed(context, docker, folder, launch).await?;
     let client = &docker.client;
     let arguments = &launch.arguments;
     let daemon = DaemonInfo::query(client).await?;

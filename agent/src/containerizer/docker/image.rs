@@ -6,10 +6,11 @@
 //! the client runs) that the operator's configuration names too; its others are ignored.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::Context;
+use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -50,16 +51,6 @@ pub(super) async fn config(client: &DockerClient, image: &str) -> anyhow::Result
     Ok(config.unwrap_or_default())
 }
 
-/// The files that were prepared for a pull.
-struct PreparedPull {
-    /// The sandbox's `stderr`, for the client's progress output.
-    progress: std::fs::File,
-    /// Whether a `config.json` was written for this pull.
-    has_config: bool,
-    /// The credential helpers that the task names and may not use.
-    ignored_helpers: Vec<String>,
-}
-
 /// Pulls the image of a container if it is missing or a pull is forced. The client's progress output goes to the
 /// sandbox.
 ///
@@ -78,30 +69,16 @@ pub(super) async fn pull_if_needed(
         PullPolicy::Missing | PullPolicy::Always => {}
     }
     let directory = folder.join(CONFIG_FOLDER);
-    let config_dir = directory.clone();
-    let sandbox = launch.sandbox.clone();
-    let operator_config = docker.config.clone();
-    let inline_config = launch
-        .mesos_image
-        .as_ref()
-        .and_then(|it| it.pull_config.clone());
-    let owner = launch.owner;
-    let limits = context.output_limits;
-    let preparation = tokio::task::spawn_blocking(move || {
-        let task_config = match inline_config {
-            Some(bytes) => Some(config::parse(&bytes).context("cannot use 'image.docker.config'")?),
-            None => config::read_from_sandbox(&sandbox)?,
-        };
-        prepare_pull(
-            task_config,
-            operator_config,
-            &config_dir,
-            &sandbox,
-            owner,
-            limits,
-        )
-    });
-    let pull = preparation
+    let mesos_image = launch.mesos_image.as_ref();
+    let setup = PullSetup {
+        inline_config: mesos_image.and_then(|it| it.pull_config.clone()),
+        operator_config: docker.config.clone(),
+        config_dir: directory.clone(),
+        sandbox: launch.sandbox.clone(),
+        owner: launch.owner,
+        output_limits: context.output_limits,
+    };
+    let pull = tokio::task::spawn_blocking(move || setup.prepare())
         .await?
         .context("cannot prepare the pull of the image")?;
 
@@ -138,35 +115,65 @@ fn pull_failure_message(image: &str, ignored_helpers: &[String]) -> String {
     )
 }
 
-/// Writes the credentials of a pull into `config_dir`, and opens the file for its progress output. Blocks.
-fn prepare_pull(
-    task_config: Option<Value>,
+/// The sources of a pull's credentials, and the locations of its files.
+struct PullSetup {
+    /// The task's `image.docker.config`.
+    inline_config: Option<Bytes>,
     operator_config: Option<Value>,
-    config_dir: &Path,
-    sandbox: &Path,
+    config_dir: PathBuf,
+    sandbox: PathBuf,
     owner: Option<(u32, u32)>,
-    limits: OutputLimits,
-) -> anyhow::Result<PreparedPull> {
-    let (config, ignored_helpers) = match task_config {
-        Some(task_config) => config::restrict(&task_config, operator_config.as_ref()),
-        // Without other credentials, the agent's own DOCKER_CONFIG applies.
-        None if operator_config.is_none() && std::env::var_os("DOCKER_CONFIG").is_some() => {
-            return Ok(PreparedPull {
-                progress: open_stderr(sandbox, owner, limits)?,
-                has_config: false,
-                ignored_helpers: Vec::new(),
-            });
+    output_limits: OutputLimits,
+}
+
+/// The files that were prepared for a pull.
+struct PreparedPull {
+    /// The sandbox's `stderr`, for the client's progress output.
+    progress: std::fs::File,
+    /// Whether a `config.json` was written for this pull.
+    has_config: bool,
+    /// The credential helpers that the task names and may not use.
+    ignored_helpers: Vec<String>,
+}
+
+impl PullSetup {
+    /// Writes the credentials into `config_dir`, and opens the file for the progress output. Blocks.
+    fn prepare(&self) -> anyhow::Result<PreparedPull> {
+        let (config, ignored_helpers) = match self.task_config()? {
+            Some(task_config) => {
+                let (config, ignored_helpers) =
+                    config::restrict(&task_config, self.operator_config.as_ref());
+                (Some(config), ignored_helpers)
+            }
+            None => (self.default_config(), Vec::new()),
+        };
+        if let Some(config) = &config {
+            files::create_private_directory(&self.config_dir)?;
+            let mut file = files::create_private(&self.config_dir.join("config.json"))?;
+            write!(file, "{config}")?;
         }
-        None => (operator_config.unwrap_or_else(|| json!({})), Vec::new()),
-    };
-    files::create_private_directory(config_dir)?;
-    write!(
-        files::create_private(&config_dir.join("config.json"))?,
-        "{config}"
-    )?;
-    Ok(PreparedPull {
-        progress: open_stderr(sandbox, owner, limits)?,
-        has_config: true,
-        ignored_helpers,
-    })
+        Ok(PreparedPull {
+            progress: open_stderr(&self.sandbox, self.owner, self.output_limits)?,
+            has_config: config.is_some(),
+            ignored_helpers,
+        })
+    }
+
+    fn task_config(&self) -> anyhow::Result<Option<Value>> {
+        match &self.inline_config {
+            Some(bytes) => config::parse(bytes)
+                .map(Some)
+                .context("cannot use 'image.docker.config'"),
+            None => config::read_from_sandbox(&self.sandbox),
+        }
+    }
+
+    /// The configuration for a task that brings none; `None` if the agent's own `DOCKER_CONFIG` applies.
+    fn default_config(&self) -> Option<Value> {
+        match &self.operator_config {
+            Some(config) => Some(config.clone()),
+            None if std::env::var_os("DOCKER_CONFIG").is_some() => None,
+            None => Some(json!({})),
+        }
+    }
 }

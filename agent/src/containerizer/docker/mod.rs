@@ -92,30 +92,12 @@ impl Docker {
     /// # Errors
     /// When the client is not found. The daemon may start later.
     pub(crate) fn new(flags: &AgentFlags, memory_bytes: u64) -> anyhow::Result<Option<Arc<Self>>> {
-        // These settings come from the agent's general flags and environment; those of the Docker flags follow below.
-        let limit_rules = LimitRules {
-            memory_bytes,
-            is_cpu_limited: flags.isolation.cgroups_enable_cfs,
-            is_swap_limited: flags.isolation.cgroups_limit_swap,
-        };
-        let root = &flags.isolation.cgroups_root;
-        let default_cgroup_parent =
-            root.replace(|it: char| !it.is_ascii_alphanumeric(), "_") + "_docker";
-        let agent_variables = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        let environment =
-            client::environment(agent_variables, flags.executor_environment_variables.list());
-        let cgroups = flags.isolation.cgroups_hierarchy.clone();
-        let limits_host_paths = flags.volumes.allowed_host_paths.is_some();
         let docker_flags = &flags.docker;
         if !docker_flags.is_on() {
             return Ok(None);
         }
-        let client = DockerClient {
-            program: find_client_program(&docker_flags.docker)?,
-            socket: docker_flags.docker_socket.clone(),
-            environment,
-        };
+        let client = client_from_flags(flags)?;
+        let limits_host_paths = flags.volumes.allowed_host_paths.is_some();
         warn_if_unrestricted(docker_flags, limits_host_paths);
         Ok(Some(Arc::new(Self {
             client,
@@ -128,14 +110,18 @@ impl Docker {
             pull_timeout: docker_flags.docker_pull_timeout,
             removes_orphans: docker_flags.docker_kill_orphans,
             remove_delay: docker_flags.docker_remove_delay,
-            limits: limit_rules,
+            limits: LimitRules {
+                memory_bytes,
+                is_cpu_limited: flags.isolation.cgroups_enable_cfs,
+                is_swap_limited: flags.isolation.cgroups_limit_swap,
+            },
             cgroup_parent: docker_flags
                 .docker_cgroup_parent
                 .clone()
-                .unwrap_or(default_cgroup_parent),
+                .unwrap_or_else(|| default_cgroup_parent(&flags.isolation.cgroups_root)),
             is_required: docker_flags.docker_required,
             predecessors_removed: SetOnce::new(),
-            cgroups,
+            cgroups: flags.isolation.cgroups_hierarchy.clone(),
             dns: docker_flags.default_container_dns.clone(),
             is_unreachable: AtomicBool::new(false),
         })))
@@ -155,6 +141,22 @@ impl Docker {
             context.isolation.has(Isolator::CgroupsCpu) && !self.cgroup_parent.is_empty();
         shares_cpu.then_some(&self.cgroup_parent)
     }
+}
+
+fn client_from_flags(flags: &AgentFlags) -> anyhow::Result<DockerClient> {
+    let agent_variables = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let executor_variables = flags.executor_environment_variables.list();
+    Ok(DockerClient {
+        program: find_client_program(&flags.docker.docker)?,
+        socket: flags.docker.docker_socket.clone(),
+        environment: client::environment(agent_variables, executor_variables),
+    })
+}
+
+/// For the root `my-tasks`, this is `my_tasks_docker`.
+fn default_cgroup_parent(cgroups_root: &str) -> String {
+    cgroups_root.replace(|it: char| !it.is_ascii_alphanumeric(), "_") + "_docker"
 }
 
 /// Warns of each missing flag that limits how a Docker task can become root on this machine.

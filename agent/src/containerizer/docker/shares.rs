@@ -86,25 +86,28 @@ async fn resize_executors(context: &LaunchContext, docker: &Docker) {
         let old_attempts = std::mem::take(&mut attempts);
         for (name, limits) in context.isolation.docker_executors() {
             let same_attempt = old_attempts.get(&name).filter(|it| it.limits == limits);
-            let is_first_attempt = same_attempt.is_none();
-            let is_up_to_date = same_attempt.is_some_and(|attempt| !attempt.has_failed);
-            let error = if is_up_to_date {
-                None
-            } else {
-                resize(context, docker, &name, &limits).await.err()
+            let result = match same_attempt {
+                None => resize(context, docker, &name, &limits)
+                    .await
+                    .inspect_err(|error| warn_not_resized(&name, error)),
+                Some(attempt) if attempt.has_failed => {
+                    resize(context, docker, &name, &limits).await
+                }
+                Some(_) => Ok(()),
             };
-            if is_first_attempt && let Some(error) = &error {
-                tracing::warn!(
-                    container_id = name,
-                    error = format!("{error:#}"),
-                    "cannot resize executor yet"
-                );
-            }
-            let has_failed = error.is_some();
+            let has_failed = result.is_err();
             attempts.insert(name, ResizeAttempt { limits, has_failed });
         }
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+fn warn_not_resized(name: &str, error: &anyhow::Error) {
+    tracing::warn!(
+        container_id = name,
+        error = format!("{error:#}"),
+        "cannot resize executor yet"
+    );
 }
 
 async fn resize(

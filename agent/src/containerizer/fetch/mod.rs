@@ -16,7 +16,7 @@ mod target;
 
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +29,7 @@ use crate::containerizer::launcher::ShimProgram;
 use crate::metrics;
 use crate::os::file_attributes::{FileAttributes, umask};
 use crate::shim::protocol::sandbox_path::SandboxPath;
+use archive::Unpacking;
 use cache::{Cache, CacheKey};
 use reader::HostFileReader;
 use sandbox::{chown_all, create, log_to_stderr};
@@ -161,36 +162,46 @@ impl Fetcher {
         } else {
             None
         };
-        let is_archive = item.unpacking.is_some();
-        let archive_file = match cached {
-            // It is extracted straight from the cache: as in Mesos, the sandbox gets no copy of the archive itself.
-            Some((file, _)) if is_archive => Some(file),
-            Some((file, attributes)) => {
+        match (cached, &item.unpacking) {
+            // As in Mesos, the sandbox gets no copy of a cached archive itself.
+            (Some((file, _)), Some(unpacking)) => {
+                self.extract(file, unpacking, &item.name, sandbox).await?;
+            }
+            (Some((file, attributes)), None) => {
                 self.copy_from_cache(file, attributes, &item, sandbox)
                     .await
                     .with_context(failure)?;
-                None
             }
-            None => {
+            (None, unpacking) => {
                 let file = self
                     .fetch_into_sandbox(&item, sandbox, destination)
                     .await
                     .with_context(failure)?;
-                is_archive.then_some(file)
+                if let Some(unpacking) = unpacking {
+                    self.extract(file, unpacking, &item.name, sandbox).await?;
+                }
             }
-        };
-        if let (Some(unpacking), Some(archive_file)) = (item.unpacking, archive_file) {
-            let dir = Arc::clone(sandbox);
-            let bytes_max = self.settings.bytes_max;
-            let unpack = move || archive::unpack(&unpacking, archive_file, &dir, bytes_max);
-            tokio::task::spawn_blocking(unpack)
-                .await?
-                .with_context(|| format!("Failed to extract '{}'", item.name.display()))?;
-            log_to_stderr(sandbox, &format!("Extracted {}", item.name.display()));
         }
         if uri.executable.unwrap_or(false) {
             sandbox.set_permissions(&item.name, Permissions::from_mode(EXECUTABLE_MODE))?;
         }
+        Ok(())
+    }
+
+    async fn extract(
+        &self,
+        file: File,
+        unpacking: &Unpacking,
+        name: &Path,
+        sandbox: &Arc<Dir>,
+    ) -> anyhow::Result<()> {
+        let unpacking = unpacking.clone();
+        let dir = Arc::clone(sandbox);
+        let bytes_max = self.settings.bytes_max;
+        tokio::task::spawn_blocking(move || archive::unpack(&unpacking, file, &dir, bytes_max))
+            .await?
+            .with_context(|| format!("Failed to extract '{}'", name.display()))?;
+        log_to_stderr(sandbox, &format!("Extracted {}", name.display()));
         Ok(())
     }
 

@@ -188,45 +188,20 @@ impl Cgroup {
 
     /// Returns the cgroups of a process, from `text` in the format of `/proc/<pid>/cgroup`.
     pub(super) fn for_process(mount: &Path, text: &str) -> Self {
-        // A line is "ID:CONTROLLERS:PATH", such as "4:cpu,cpuacct:/a" in v1, and "0::/a" in v2.
-        let lines = text.lines().filter_map(|line| {
-            let (_id, controllers_and_path) = line.split_once(':')?;
-            controllers_and_path.split_once(':')
-        });
-        let lines: Vec<(&str, &str)> = lines.collect();
-        // These paths are relative to the root of the hierarchy. `mount` may be a cgroup below that root which was
+        // Paths in `text` are relative to the root of the hierarchy. `mount` may be a cgroup below that root which was
         // delegated to the agent, so the root is its outermost ancestor that is still a cgroup.
         let outermost = mount
             .ancestors()
             .take_while(|it| it.join(CONTROLLERS).exists())
             .last();
-        let Self {
-            cpu,
-            cpuacct,
-            memory,
-            pids,
-            freezer,
-        } = Self::find(outermost.unwrap_or(mount));
-        let descend = |group: Option<CgroupDir>, name: &str| {
-            let group = group?;
-            let is_named = |controllers: &str| {
-                if group.unified {
-                    controllers.is_empty()
-                } else {
-                    controllers.split(',').any(|controller| controller == name)
-                }
-            };
-            let (_, path) = lines
-                .iter()
-                .find(|(controllers, _)| is_named(controllers))?;
-            Some(group.child(path.trim_start_matches('/')))
-        };
+        let roots = Self::find(outermost.unwrap_or(mount));
+        let descend = |root: Option<CgroupDir>, name: &str| process_directory(&root?, name, text);
         Self {
-            cpu: descend(cpu, "cpu"),
-            cpuacct: descend(cpuacct, "cpuacct"),
-            memory: descend(memory, "memory"),
-            pids: descend(pids, "pids"),
-            freezer: descend(freezer, "freezer"),
+            cpu: descend(roots.cpu, "cpu"),
+            cpuacct: descend(roots.cpuacct, "cpuacct"),
+            memory: descend(roots.memory, "memory"),
+            pids: descend(roots.pids, "pids"),
+            freezer: descend(roots.freezer, "freezer"),
         }
     }
 
@@ -318,6 +293,21 @@ impl Cgroup {
         }
         Ok(())
     }
+}
+
+/// The directory below `root` that the text of `/proc/<pid>/cgroup` names for `controller`. Its lines are
+/// `ID:CONTROLLERS:PATH`, such as `4:cpu,cpuacct:/a` in v1, and `0::/a` in v2.
+fn process_directory(root: &CgroupDir, controller: &str, text: &str) -> Option<CgroupDir> {
+    text.lines().find_map(|line| {
+        let (_id, controllers_and_path) = line.split_once(':')?;
+        let (controllers, path) = controllers_and_path.split_once(':')?;
+        let is_match = if root.unified {
+            controllers.is_empty()
+        } else {
+            controllers.split(',').any(|it| it == controller)
+        };
+        is_match.then(|| root.child(path.trim_start_matches('/')))
+    })
 }
 
 /// Removes a cgroup directory and its descendants. Control files need no removal.

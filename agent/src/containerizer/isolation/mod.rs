@@ -13,8 +13,10 @@
 //! * [`features`]: rlimits, namespaces and capabilities that tasks request. [`privileges`]: the limits on those.
 //! * [`cgroups`]: cgroup directories. [`controls`]: their limits and counters, in the files of [`cgroup_v1`] or
 //!   [`cgroup_v2`].
-//! * [`cgroups_file`]: the record of a container's cgroups. [`cgroup_lock`]: ownership of an agent's cgroup.
+//! * [`cgroups_file`]: the record of a container's cgroups.
+//! * [`agent_cgroup`]: the parent of this agent's containers. [`cgroup_lock`]: its ownership.
 
+mod agent_cgroup;
 mod cgroup_lock;
 mod cgroup_v1;
 mod cgroup_v2;
@@ -38,6 +40,7 @@ use regency_wire::v1::ResourceStatistics;
 
 use crate::flags::IsolationFlags;
 use crate::shim::protocol::confinement::Confinement;
+use agent_cgroup::{AgentCgroup, used_hierarchies};
 use cgroup_lock::CgroupLock;
 use cgroups::Cgroup;
 use controls::LimitPolicy;
@@ -99,15 +102,6 @@ pub(crate) struct Grant {
     pub(crate) role: Option<String>,
 }
 
-/// The parent cgroup of this agent's containers.
-#[derive(Default)]
-struct AgentCgroup {
-    /// `None` if no controller is used.
-    cgroup: Option<Cgroup>,
-    /// Keeps other agents from removing the cgroup; `None` if it could not be taken.
-    lock: Option<CgroupLock>,
-}
-
 impl Isolation {
     /// Creates the agent's cgroup, if `selection` needs one. `cpus` are those that this agent offers.
     ///
@@ -126,7 +120,7 @@ impl Isolation {
         } = selection;
         let controller_roots = used_hierarchies(controller_roots, &isolators);
         let agent_cgroup =
-            match create_agent_cgroup(&controller_roots, &flags.cgroups_root, epoch, cpus) {
+            match AgentCgroup::create(&controller_roots, &flags.cgroups_root, epoch, cpus) {
                 Ok(agent_cgroup) => agent_cgroup,
                 Err(error) if has_explicit_isolators => return Err(error),
                 // No operator asked for limits, so the agent runs without them.
@@ -314,64 +308,6 @@ impl Isolation {
     pub(crate) fn release_container(&self, name: &str) {
         self.table.release_container(name);
     }
-}
-
-/// Reduces the root cgroups to the controllers that `isolators` use.
-fn used_hierarchies(controller_roots: Cgroup, isolators: &BTreeSet<Isolator>) -> Cgroup {
-    let has = |isolator| isolators.contains(&isolator);
-    let has_cgroups = isolators.iter().any(|isolator| isolator.uses_cgroups());
-    Cgroup {
-        cpu: controller_roots.cpu.filter(|_| has(Isolator::CgroupsCpu)),
-        cpuacct: controller_roots
-            .cpuacct
-            .filter(|_| has(Isolator::CgroupsCpu)),
-        memory: controller_roots
-            .memory
-            .filter(|_| has(Isolator::CgroupsMem)),
-        pids: controller_roots.pids.filter(|_| has(Isolator::CgroupsPids)),
-        freezer: controller_roots.freezer.filter(|_| has_cgroups),
-    }
-}
-
-/// Creates the parent cgroup of this agent's containers. It is outside of the agent's unit: systemd cannot restart a
-/// service with child cgroups, and with v1 moves processes back into the service's own (systemd,
-/// `CGROUP_DELEGATION.md`).
-fn create_agent_cgroup(
-    controller_roots: &Cgroup,
-    root: &str,
-    epoch: AgentEpoch,
-    cpus: Milli,
-) -> anyhow::Result<AgentCgroup> {
-    if controller_roots.directories().is_empty() {
-        return Ok(AgentCgroup::default());
-    }
-    // With cgroup v2, a cgroup that has processes cannot enable controllers for its children.
-    for group in controller_roots.directories() {
-        let has_moved_processes = group.move_processes_to_leaf()?;
-        let is_systemd_service = group.path.extension().is_some_and(|it| it == "service");
-        if has_moved_processes && is_systemd_service {
-            tracing::warn!(
-                group = %group.path.display(),
-                "moved the agent below its unit; systemd cannot restart the unit while tasks run, unless it has \
-                 DelegateSubgroup=agent (systemd 254)"
-            );
-        }
-    }
-    let common_parent = controller_roots.create_child(root)?;
-    if let Some(memory) = &common_parent.memory {
-        controls::enable_memory_hierarchy(memory)?;
-    }
-    cgroup_lock::sweep_unused(&common_parent);
-    let (agent_cgroup, lock) = cgroup_lock::create_and_lock(&common_parent, &epoch.to_string())?;
-    // All tasks together get the weight of the offered CPUs, not the default weight of one service.
-    if let (Some(common_parent), Some(agent_cgroup)) = (&common_parent.cpu, &agent_cgroup.cpu) {
-        controls::set_cpu_weight(agent_cgroup, cpus)?;
-        controls::set_weight_to_sum_of_children(common_parent)?;
-    }
-    Ok(AgentCgroup {
-        cgroup: Some(agent_cgroup),
-        lock,
-    })
 }
 
 #[cfg(test)]

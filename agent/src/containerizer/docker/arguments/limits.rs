@@ -49,13 +49,13 @@ pub(super) fn task_options(
     )?;
     let task_limits = ResourceLimits::new(&allocated.resources, &task.limits)?;
     // An executor also needs room for its tasks, so its settings have limits that replace those of its own resources.
-    let effective_limits = settings.resource_limits.unwrap_or(task_limits);
-    let host_rules: LimitRules = settings.limits;
-    Ok(cpu_and_memory_options(&effective_limits, host_rules)
-        .into_iter()
-        .filter_map(|it| adapt_to_parameters(it, parameters))
-        .chain(gpus)
-        .collect())
+    let limits = settings.resource_limits.unwrap_or(task_limits);
+    let rules = settings.limits;
+    let quota_us = cpu_quota_us(&limits, rules).and_then(|it| adapt_quota(it, parameters));
+    let mut options = cpu_options(limits.cpus.request, quota_us);
+    options.extend(memory_options(&limits, rules, parameters));
+    options.extend(gpus);
+    Ok(options)
 }
 
 /// The option for the devices that the agent has assigned. Where it assigns none, a task with `gpus` must name its own.
@@ -89,35 +89,6 @@ fn gpu_option(
     Ok(None)
 }
 
-/// Adapts one formatted option from `cpu_and_memory_options`, such as `--cpu-quota=200000`, to the task's parameters.
-/// Only `--memory-swap` and `--cpu-quota` depend on parameters; any other option is returned unchanged. Returns `None`
-/// to drop an option that Docker would refuse together with a parameter.
-fn adapt_to_parameters(option: String, parameters: &Parameters) -> Option<String> {
-    if option.starts_with("--memory-swap=")
-        && let Some(memory) = parameters.value("memory")
-    {
-        // `--memory-swap` is memory plus swap. To allow no swap, it must follow the memory that the task sets itself.
-        return Some(format!("--memory-swap={memory}"));
-    }
-    let Some(quota) = option.strip_prefix("--cpu-quota=") else {
-        return Some(option);
-    };
-    if parameters.value("cpus").is_some() {
-        // `--cpus` is another way to set the quota.
-        return None;
-    }
-    // The quota assumes the default period, so it is scaled to the task's own. A period that is not a number is left
-    // for Docker to refuse; 0 selects the default.
-    let period = parameters.value("cpu-period").map(str::parse::<u64>);
-    match (quota.parse::<u64>(), period) {
-        (Ok(quota), Some(Ok(period @ 1..))) => {
-            let quota = (quota.saturating_mul(period) / QUOTA_PER_CPU_US).max(QUOTA_MIN_US);
-            Some(format!("--cpu-quota={quota}"))
-        }
-        _ => Some(option),
-    }
-}
-
 /// The options of `docker update`. `current_memory_bytes` is the container's limit, or 0 for none. That limit is only
 /// raised, since lowering it could cause an OOM kill.
 pub(in crate::containerizer::docker) fn update(
@@ -125,8 +96,7 @@ pub(in crate::containerizer::docker) fn update(
     rules: LimitRules,
     current_memory_bytes: u64,
 ) -> Vec<String> {
-    let mut options = cpu_and_memory_options(limits, rules);
-    options.retain(|option| option.starts_with("--cpu-"));
+    let mut options = cpu_options(limits.cpus.request, cpu_quota_us(limits, rules));
     if let Limit::Finite(maximum) = limits.mem.effective_limit()
         && let maximum = scale(maximum, BYTES_PER_MB)
         && current_memory_bytes != 0
@@ -146,24 +116,46 @@ pub(in crate::containerizer::docker) fn update(
     options
 }
 
-fn cpu_and_memory_options(limits: &ResourceLimits, rules: LimitRules) -> Vec<String> {
+fn cpu_options(request: Milli, quota_us: Option<u64>) -> Vec<String> {
     let mut options = Vec::new();
-    let cpus = limits.cpus;
-    if cpus.request > Milli(0) {
-        let shares = scale(cpus.request, SHARES_PER_CPU).max(SHARES_MIN);
+    if request > Milli(0) {
+        let shares = scale(request, SHARES_PER_CPU).max(SHARES_MIN);
         options.push(format!("--cpu-shares={shares}"));
     }
-    let is_capped = rules.is_cpu_limited && cpus.request > Milli(0);
-    let default_limit = is_capped.then_some(Limit::Finite(cpus.request));
-    if let Some(Limit::Finite(maximum)) = cpus.limit.or(default_limit) {
-        let quota = scale(maximum, QUOTA_PER_CPU_US).max(QUOTA_MIN_US);
-        options.push(format!("--cpu-quota={quota}"));
-    }
-    add_memory_options(&mut options, limits, rules);
+    options.extend(quota_us.map(|quota| format!("--cpu-quota={quota}")));
     options
 }
 
-fn add_memory_options(options: &mut Vec<String>, limits: &ResourceLimits, rules: LimitRules) {
+/// The CFS quota for the default period; `None` for no limit.
+fn cpu_quota_us(limits: &ResourceLimits, rules: LimitRules) -> Option<u64> {
+    let cpus = limits.cpus;
+    let maximum = match cpus.limit {
+        Some(Limit::Finite(maximum)) => maximum,
+        None if rules.is_cpu_limited && cpus.request > Milli(0) => cpus.request,
+        Some(Limit::Infinite) | None => return None,
+    };
+    Some(scale(maximum, QUOTA_PER_CPU_US).max(QUOTA_MIN_US))
+}
+
+/// Adapts a quota to the task's parameters: with `cpu-period=50000`, half the default, 200000 becomes 100000.
+fn adapt_quota(quota_us: u64, parameters: &Parameters) -> Option<u64> {
+    if parameters.value("cpus").is_some() {
+        // `--cpus` is another way to set the quota, and Docker refuses both together.
+        return None;
+    }
+    let Some(Ok(period @ 1..)) = parameters.value("cpu-period").map(str::parse::<u64>) else {
+        // A period that is not a number is left for Docker to refuse; 0 selects the default.
+        return Some(quota_us);
+    };
+    Some((quota_us.saturating_mul(period) / QUOTA_PER_CPU_US).max(QUOTA_MIN_US))
+}
+
+fn memory_options(
+    limits: &ResourceLimits,
+    rules: LimitRules,
+    parameters: &Parameters,
+) -> Vec<String> {
+    let mut options = Vec::new();
     let mem = limits.mem;
     let bytes = |amount| scale(amount, BYTES_PER_MB).max(MEMORY_MIN_BYTES);
     let request = (mem.request > Milli(0)).then(|| bytes(mem.request));
@@ -180,7 +172,11 @@ fn add_memory_options(options: &mut Vec<String>, limits: &ResourceLimits, rules:
     if let Some(maximum) = maximum {
         options.push(format!("--memory={maximum}"));
         if rules.is_swap_limited {
-            options.push(format!("--memory-swap={maximum}"));
+            // `--memory-swap` is memory plus swap. To allow no swap, it follows the memory that the task sets itself.
+            options.push(match parameters.value("memory") {
+                Some(memory) => format!("--memory-swap={memory}"),
+                None => format!("--memory-swap={maximum}"),
+            });
         }
     }
     // A container that may use more than it requested is OOM-killed first.
@@ -190,6 +186,7 @@ fn add_memory_options(options: &mut Vec<String>, limits: &ResourceLimits, rules:
         let score = oom_score(request, rules.memory_bytes);
         options.push(format!("--oom-score-adj={score}"));
     }
+    options
 }
 
 /// Multiplies an amount by `unit`, and rounds down: 0.5 CPUs at 1024 shares each are 512.

@@ -57,17 +57,7 @@ impl MesosImage {
             .docker
             .filter(|_| is_docker)
             .context("'container.mesos.image' must have the type DOCKER, and 'docker.name'")?;
-        let has_secret = docker_image.config.is_some();
-        let pull_config = docker_image
-            .config
-            .and_then(|secret| secret.value)
-            .map(|value| value.data);
-        let is_secret_without_value = has_secret && pull_config.is_none();
-        if docker_image.credential.is_some() || is_secret_without_value {
-            bail!(
-                "'container.mesos.image.docker' must have its credentials in 'config', as a secret of the type VALUE"
-            );
-        }
+        let pull_config = pull_config(&docker_image)?;
         let (network, port_mappings) = translate_network(container);
         let mut parameters = confinement_parameters(confinement);
         parameters.extend(shared_namespaces(container));
@@ -114,6 +104,19 @@ impl MesosImage {
         options.extend(program.map(|program| format!("--entrypoint={program}")));
         options
     }
+}
+
+/// The `config.json` with the credentials for an image, if it has any.
+fn pull_config(image: &v1::image::Docker) -> anyhow::Result<Option<Bytes>> {
+    const UNSUPPORTED: &str = "'container.mesos.image.docker' must have its credentials in 'config', as a secret of the type VALUE";
+    if image.credential.is_some() {
+        bail!(UNSUPPORTED);
+    }
+    let Some(secret) = &image.config else {
+        return Ok(None);
+    };
+    let value = secret.value.as_ref().context(UNSUPPORTED)?;
+    Ok(Some(value.data.clone()))
 }
 
 /// Removes the program from a command, and leaves its arguments.
