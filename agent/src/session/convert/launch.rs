@@ -30,7 +30,7 @@ pub(super) fn decode_launch(
         &launch.framework_id,
         launch.generation,
         launch.task_info,
-        |task| defect_outside_group(task, support),
+        |task| task_defect(task, support, Grouping::Alone),
     )?;
     let init_steps_and_sidecars = task.members().iter().map(|it| MemberSpec {
         name: it.name.clone(),
@@ -64,7 +64,7 @@ pub(super) fn decode_launch_group(
             &group.framework_id,
             task.generation,
             task.task_info,
-            |task| defect_in_group(task, support),
+            |task| task_defect(task, support, Grouping::InGroup),
         )?;
         Ok(GroupMember {
             defect: framework.defect.clone().or(decoded.defect),
@@ -146,42 +146,35 @@ fn duration_ms(duration: Option<&v1::DurationInfo>) -> Option<DurationMs> {
     Some(DurationMs(nanoseconds / 1_000_000))
 }
 
-/// Returns the reason why an agent with these features cannot run a task that is in no group, if any.
-fn defect_outside_group(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
-    let is_in_group = false;
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Grouping {
+    Alone,
+    InGroup,
+}
+
+/// Returns the reason why an agent with these features cannot run a task, if any.
+fn task_defect(
+    task: &v1::TaskInfo,
+    support: &ContainerSupport,
+    grouping: Grouping,
+) -> Option<String> {
+    let is_in_group = grouping == Grouping::InGroup;
     if let Err(error) = validate_extension(task, is_in_group) {
         return Some(error.to_string());
     }
-    if task.executor.is_some() {
+    let has_custom_executor = match (&task.executor, grouping) {
+        (None, _) => false,
+        (Some(_), Grouping::Alone) => true,
+        (Some(executor), Grouping::InGroup) => {
+            executor.r#type() != v1::executor_info::Type::Default
+        }
+    };
+    if has_custom_executor {
         // A custom executor decides how its tasks run.
         return None;
     }
-    command_defect(
-        task,
-        support,
-        VolumeConsumer::for_task(task.container.as_ref(), is_in_group),
-    )
-}
-
-/// Returns the reason why an agent with these features cannot run a task of a group, if any.
-fn defect_in_group(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
-    let is_in_group = true;
-    if let Err(error) = validate_extension(task, is_in_group) {
-        return Some(error.to_string());
-    }
-    let built_in = v1::executor_info::Type::Default;
-    let has_custom_executor = task
-        .executor
-        .as_ref()
-        .is_some_and(|executor| executor.r#type() != built_in);
-    if has_custom_executor {
-        return None;
-    }
-    command_defect(
-        task,
-        support,
-        VolumeConsumer::for_task(task.container.as_ref(), is_in_group),
-    )
+    let consumer = VolumeConsumer::for_task(task.container.as_ref(), is_in_group);
+    command_defect(task, support, consumer)
 }
 
 /// Returns the first defect of a task whose command the agent runs itself. The masters check this too, but the agent

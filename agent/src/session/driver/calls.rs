@@ -3,12 +3,14 @@
 //! The *driver* is the loop around the agent's state machine. It collects inputs in a *batch*, and handles them in one
 //! *step*. An *instance* is one run of an executor; in its id, `key.task` holds the executor id.
 
+use bytes::Bytes;
 use regency_agent_core::{
     ContainerId, ExecutorPhase, ExecutorUpdate, Input, InstanceId, Subscription,
 };
 use regency_runtime::Clock;
 use regency_types::{TaskId, TaskState};
 use regency_wire::v1;
+use tokio::sync::mpsc;
 
 use super::Driver;
 use super::batch::Batch;
@@ -18,6 +20,33 @@ use crate::session::executors::{CallError, ExecutorCall, ExecutorRequest, UPDATE
 use crate::session::host::Host;
 
 impl<H: Host> Driver<H> {
+    /// Turns an executor's call into an input of `batch`. It is answered when the step is carried out.
+    pub(super) fn add_executor_call(&mut self, call: ExecutorCall, batch: &mut Batch) {
+        let caller = self.calling_instance(&call);
+        match call.request {
+            ExecutorRequest::Subscribe {
+                tasks,
+                updates,
+                answer,
+            } => {
+                let result = caller.map(|id| self.add_subscription(id, tasks, updates, batch));
+                batch.answer_after_step(answer, result);
+            }
+            ExecutorRequest::Update { status, answer } => {
+                let result = caller.and_then(|id| self.add_executor_update(id, *status, batch));
+                if result.is_err() {
+                    counters::count_refused_update();
+                }
+                batch.answer_after_step(answer, result);
+            }
+            ExecutorRequest::Message { data, answer } => {
+                let result = caller.and_then(|id| self.add_executor_message(id, data, batch));
+                counters::count_framework_message(result.is_ok());
+                batch.answer_after_step(answer, result);
+            }
+        }
+    }
+
     /// The instance that a call comes from: the newest that has not ended.
     fn calling_instance(&self, call: &ExecutorCall) -> Result<InstanceId, CallError> {
         let durable = self.core.durable();
@@ -39,61 +68,60 @@ impl<H: Host> Driver<H> {
         Ok(id.clone())
     }
 
-    /// Turns an executor's call into an input of `batch`. It is answered when the step is carried out.
-    pub(super) fn add_executor_call(&mut self, call: ExecutorCall, batch: &mut Batch) {
-        let caller = self.calling_instance(&call);
-        // Any running executor may subscribe. For the other calls it must already have an open event stream.
-        let subscribed_caller = caller.clone().and_then(|id| {
-            if self.executor_streams.is_open(&id) {
-                Ok(id)
-            } else {
-                Err(CallError::NotSubscribed)
-            }
-        });
-        // Each arm adds an input to the batch only if the call is admitted. Otherwise the error becomes the answer.
-        match call.request {
-            ExecutorRequest::Subscribe {
-                tasks,
-                updates,
-                answer,
-            } => {
-                let result = caller.map(|id| {
-                    let updates = updates.into_iter();
-                    let updates =
-                        updates.filter_map(|status| self.complete_status(&id, status).ok());
-                    let subscription = Subscription {
-                        tasks: tasks.into_iter().collect(),
-                        updates: updates.collect(),
-                    };
-                    let events = self.executor_streams.open(id.clone());
-                    tracing::info!(executor = %id, "executor subscribed");
-                    batch
-                        .inputs
-                        .push(Input::ExecutorSubscribed(id, subscription));
-                    events
-                });
-                batch.answer_after_step(answer, result);
-            }
-            ExecutorRequest::Update { status, answer } => {
-                let admission =
-                    subscribed_caller.and_then(|id| self.check_backlog(&id, &status).map(|()| id));
-                if admission.is_err() {
-                    counters::count_refused_update();
-                }
-                let result = admission.map(|id| {
-                    if let Ok(update) = self.complete_status(&id, *status) {
-                        batch.bytes += update.status.len();
-                        batch.inputs.push(Input::ExecutorUpdated(id, update));
-                    }
-                });
-                batch.answer_after_step(answer, result);
-            }
-            ExecutorRequest::Message { data, answer } => {
-                counters::count_framework_message(subscribed_caller.is_ok());
-                let result =
-                    subscribed_caller.map(|id| batch.inputs.push(Input::ExecutorMessage(id, data)));
-                batch.answer_after_step(answer, result);
-            }
+    /// Opens the executor's event stream, and returns its receiving end.
+    fn add_subscription(
+        &mut self,
+        id: InstanceId,
+        tasks: Vec<TaskId>,
+        updates: Vec<v1::TaskStatus>,
+        batch: &mut Batch,
+    ) -> mpsc::Receiver<v1::executor::Event> {
+        let updates = updates
+            .into_iter()
+            .filter_map(|status| self.complete_status(&id, status).ok());
+        let subscription = Subscription {
+            tasks: tasks.into_iter().collect(),
+            updates: updates.collect(),
+        };
+        let events = self.executor_streams.open(id.clone());
+        tracing::info!(executor = %id, "executor subscribed");
+        batch
+            .inputs
+            .push(Input::ExecutorSubscribed(id, subscription));
+        events
+    }
+
+    fn add_executor_update(
+        &self,
+        id: InstanceId,
+        status: v1::TaskStatus,
+        batch: &mut Batch,
+    ) -> Result<(), CallError> {
+        self.check_subscribed(&id)?;
+        self.check_backlog(&id, &status)?;
+        if let Ok(update) = self.complete_status(&id, status) {
+            batch.bytes += update.status.len();
+            batch.inputs.push(Input::ExecutorUpdated(id, update));
+        }
+        Ok(())
+    }
+
+    fn add_executor_message(
+        &self,
+        id: InstanceId,
+        data: Bytes,
+        batch: &mut Batch,
+    ) -> Result<(), CallError> {
+        self.check_subscribed(&id)?;
+        batch.inputs.push(Input::ExecutorMessage(id, data));
+        Ok(())
+    }
+
+    fn check_subscribed(&self, id: &InstanceId) -> Result<(), CallError> {
+        if self.executor_streams.is_open(id) {
+            Ok(())
+        } else {
+            Err(CallError::NotSubscribed)
         }
     }
 

@@ -143,7 +143,7 @@ impl<H: Host> Driver<H> {
     }
 
     /// Destroys the queued volumes, assigns GPUs and resources, and writes `records`. On a full disk it retries for up
-    /// to `SPACE_TIMEOUT`. The records are moved to the writing thread and put back unchanged.
+    /// to `SPACE_TIMEOUT`.
     async fn write_step(&mut self, records: &mut Vec<Record>) -> anyhow::Result<WriteOutcome> {
         let begun = Instant::now();
         while let Err(error) = self.destroy_volumes() {
@@ -156,25 +156,31 @@ impl<H: Host> Driver<H> {
         // executors, so the GPUs are reassigned here, and each executor gets the limits and volumes of its new tasks.
         self.host.assign_gpus(self.core.durable());
         self.grant_resources(records);
-        loop {
-            // A log that has grown long is replaced with a snapshot. That is the state right after this step, because
-            // the state machine does not run during the write.
-            let wants_rewrite = self.log.as_ref().is_some_and(Log::wants_rewrite);
-            let snapshot = wants_rewrite.then(|| self.core.durable().clone());
-            let batch = std::mem::take(records);
-            let (written, batch) = self
-                .with_log(move |log| (log.write(&batch, snapshot), batch))
-                .await?;
-            *records = batch;
-            let WriteOutcome::Failed(error) = self.classify_write_result(written)? else {
-                ::metrics::histogram!(metrics::CHECKPOINT_SYNC_SECONDS).record(begun.elapsed());
-                return Ok(WriteOutcome::Written);
-            };
+        while let WriteOutcome::Failed(error) = self.write_records_once(records).await? {
             if !error.may_retry(begun) {
                 return Ok(WriteOutcome::Failed(error));
             }
             self.wait_for_space(&error).await;
         }
+        ::metrics::histogram!(metrics::CHECKPOINT_SYNC_SECONDS).record(begun.elapsed());
+        Ok(WriteOutcome::Written)
+    }
+
+    /// The records are moved to the writing thread and put back unchanged.
+    async fn write_records_once(
+        &mut self,
+        records: &mut Vec<Record>,
+    ) -> anyhow::Result<WriteOutcome> {
+        // A log that has grown long is replaced with a snapshot. That is the state right after this step, because
+        // the state machine does not run during the write.
+        let wants_rewrite = self.log.as_ref().is_some_and(Log::wants_rewrite);
+        let snapshot = wants_rewrite.then(|| self.core.durable().clone());
+        let batch = std::mem::take(records);
+        let (written, batch) = self
+            .with_log(move |log| (log.write(&batch, snapshot), batch))
+            .await?;
+        *records = batch;
+        self.classify_write_result(written)
     }
 
     /// Lends the log to `write` on a blocking thread, and keeps the stream to the master alive until it returns.
