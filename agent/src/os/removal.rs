@@ -63,17 +63,9 @@ pub(crate) fn remove_in(parent: impl AsFd, name: &OsStr, display_path: &Path) ->
         leftovers: Leftovers::default(),
     };
     if mount_of(&top)? == removal.mount {
-        // A round that has moved deep directories to the top needs another one to remove them.
-        loop {
-            let n_moved_before = removal.n_moved;
-            removal.leftovers = Leftovers::default();
-            removal.remove_entries(top.as_fd(), display_path, 0);
-            if removal.n_moved == n_moved_before {
-                break;
-            }
-        }
+        removal.empty_top(display_path);
     } else {
-        removal.leftovers.add_mount_point(display_path);
+        removal.leftovers.add(display_path, Obstacle::MountPoint);
     }
     if !removal.leftovers.paths.is_empty() {
         return Err(io::Error::other(removal.leftovers));
@@ -88,20 +80,22 @@ const DIRECTORY: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::CLOEXEC);
 
-/// The paths that could not be removed, each with its error; without one, it is a mount point.
+/// The paths that could not be removed.
 #[derive(Debug, Default)]
 struct Leftovers {
-    paths: Vec<(PathBuf, Option<Errno>)>,
+    paths: Vec<(PathBuf, Obstacle)>,
+}
+
+#[derive(Debug)]
+enum Obstacle {
+    MountPoint,
+    Error(Errno),
 }
 
 impl Leftovers {
-    fn add_mount_point(&mut self, path: &Path) {
-        self.add(path, None);
-    }
-
-    fn add(&mut self, path: &Path, errno: Option<Errno>) {
+    fn add(&mut self, path: &Path, obstacle: Obstacle) {
         if self.paths.len() < LEFTOVERS_MAX {
-            self.paths.push((path.to_owned(), errno));
+            self.paths.push((path.to_owned(), obstacle));
         }
     }
 }
@@ -110,12 +104,12 @@ impl std::error::Error for Leftovers {}
 
 impl fmt::Display for Leftovers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, (path, errno)) in self.paths.iter().enumerate() {
+        for (i, (path, obstacle)) in self.paths.iter().enumerate() {
             let separator = if i == 0 { "left " } else { ", " };
             write!(f, "{separator}{} (", path.display())?;
-            match errno {
-                Some(errno) => write!(f, "{errno})")?,
-                None => f.write_str("something is mounted there: unmount it)")?,
+            match obstacle {
+                Obstacle::Error(errno) => write!(f, "{errno})")?,
+                Obstacle::MountPoint => f.write_str("something is mounted there: unmount it)")?,
             }
         }
         Ok(())
@@ -135,16 +129,28 @@ struct Removal<'a> {
 }
 
 impl Removal<'_> {
+    /// Removes what is in `top`. A round that has moved deep directories there needs another one to remove them.
+    fn empty_top(&mut self, display_path: &Path) {
+        loop {
+            let n_moved_before = self.n_moved;
+            self.leftovers = Leftovers::default();
+            self.remove_entries(self.top, display_path, 0);
+            if self.n_moved == n_moved_before {
+                return;
+            }
+        }
+    }
+
     /// Removes what is in a directory.
     fn remove_entries(&mut self, dir: BorrowedFd<'_>, path: &Path, depth: usize) {
         let entries = match Dir::read_from(dir) {
             Ok(entries) => entries,
-            Err(errno) => return self.leftovers.add(path, Some(errno)),
+            Err(errno) => return self.leftovers.add(path, Obstacle::Error(errno)),
         };
         for entry in entries {
             let entry = match entry {
                 Ok(entry) => entry,
-                Err(errno) => return self.leftovers.add(path, Some(errno)),
+                Err(errno) => return self.leftovers.add(path, Obstacle::Error(errno)),
             };
             let name = entry.file_name();
             if matches!(name.to_bytes(), b"." | b"..") {
@@ -160,8 +166,8 @@ impl Removal<'_> {
             match result {
                 // A process that runs there may have removed it already.
                 Ok(()) | Err(Errno::NOENT) => {}
-                Err(Errno::BUSY) => self.leftovers.add_mount_point(&entry_path),
-                Err(errno) => self.leftovers.add(&entry_path, Some(errno)),
+                Err(Errno::BUSY) => self.leftovers.add(&entry_path, Obstacle::MountPoint),
+                Err(errno) => self.leftovers.add(&entry_path, Obstacle::Error(errno)),
             }
         }
     }
@@ -179,7 +185,7 @@ impl Removal<'_> {
             Err(error) => return Err(error),
         };
         if mount_of(&inner)? != self.mount {
-            self.leftovers.add_mount_point(path);
+            self.leftovers.add(path, Obstacle::MountPoint);
             return Ok(());
         }
         if depth >= DEPTH_MAX {

@@ -44,15 +44,7 @@ async fn run_command_and_reply(
     let mut command = match start_result {
         Ok(command) => command,
         Err(error) => {
-            // A check cannot start once its task has ended. As the last line of the task's `stderr`, that error would
-            // look like the cause of the task's end.
-            if !has_container_ended(&spec.confinement) {
-                output::report_start_failure(
-                    output::open_in_task(spec, "stderr"),
-                    &spec.program,
-                    &error,
-                );
-            }
+            report_unless_task_ended(spec, &error);
             socket
                 .write_all(exit_file::text(Exit::NotStarted).as_bytes())
                 .await?;
@@ -73,6 +65,14 @@ async fn run_command_and_reply(
     descendants::kill_all();
     socket.write_all(exit_file::text(exit).as_bytes()).await?;
     Ok(())
+}
+
+/// Writes a start failure to the task's `stderr`. A check cannot start once its task has ended; as the last line
+/// there, that error would look like the cause of the task's end.
+fn report_unless_task_ended(spec: &CommandSpec, error: &StartError) {
+    if !has_container_ended(&spec.confinement) {
+        output::report_start_failure(output::open_in_task(spec, "stderr"), &spec.program, error);
+    }
 }
 
 /// Whether the command or a control group of the container that a check joins is gone.

@@ -17,7 +17,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
@@ -66,29 +66,42 @@ impl ForkServer {
         (agent_end, child_end): (&UnixStream, UnixStream),
         log: &File,
     ) -> io::Result<(u32, u64)> {
-        let lock_server = || self.process.lock().unwrap_or_else(PoisonError::into_inner);
-        let title = title(program, command);
-        {
-            let mut server = lock_server();
-            // The server is taken out of the mutex, and put back only once the request is sent. A server that has the
-            // wrong layout or cannot be reached is thus dropped, which kills it.
-            let running = match server
-                .take()
-                .filter(|running| has_same_layout(&running.title, &title))
-            {
-                Some(running) => running,
-                None => ServerProcess::start(program, command)?,
-            };
-            fork_request::send(&running.requests, &title, child_end.as_fd(), log.as_fd())?;
-            *server = Some(running);
-        }
+        self.send_request(program, command, &child_end, log)?;
         drop(child_end);
         let reply = self.read_reply(agent_end);
         if reply.is_err() {
             // Dropping the server kills it.
-            *lock_server() = None;
+            *self.lock_server() = None;
         }
         reply
+    }
+
+    /// Requests a fork, from a new server if none with the right layout runs.
+    fn send_request(
+        &self,
+        program: &ShimProgram,
+        command: &Command,
+        child_end: &UnixStream,
+        log: &File,
+    ) -> io::Result<()> {
+        let title = title(program, command);
+        let mut server = self.lock_server();
+        // The server is put back only once the request is sent. One that has the wrong layout or cannot be reached is
+        // thus dropped, which kills it.
+        let reusable = server
+            .take()
+            .filter(|running| has_same_layout(&running.title, &title));
+        let running = match reusable {
+            Some(running) => running,
+            None => ServerProcess::start(program, command)?,
+        };
+        fork_request::send(&running.requests, &title, child_end.as_fd(), log.as_fd())?;
+        *server = Some(running);
+        Ok(())
+    }
+
+    fn lock_server(&self) -> MutexGuard<'_, Option<ServerProcess>> {
+        self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn read_reply(&self, socket: &UnixStream) -> io::Result<(u32, u64)> {

@@ -99,27 +99,16 @@ pub(crate) fn kill_marked(markers: &EnvMarkers) {
 /// Signals the matching processes until none is left. Returns how many the first scan found.
 fn kill_all(is_target: impl Fn(i32, &Environment) -> bool) -> Result<usize, StraysError> {
     let begun = Instant::now();
-    let mut n_in_first_scan = None;
-    loop {
-        let targets: Vec<(i32, bool)> = all_pids()
-            .into_iter()
-            .filter_map(|pid| {
-                let environment = Environment::read(pid)?;
-                let is_shim = environment.get(SHIM_MARK).is_some();
-                is_target(pid, &environment).then_some((pid, is_shim))
-            })
-            .collect();
-        let n_killed = *n_in_first_scan.get_or_insert(targets.len());
-        let Some((pid, _)) = targets.first() else {
-            return Ok(n_killed);
-        };
+    let mut targets = find_targets(&is_target);
+    let n_in_first_scan = targets.len();
+    while let Some(first) = targets.first() {
         if begun.elapsed() > GONE_TIMEOUT {
             return Err(StraysError {
                 n_left: targets.len(),
-                pid: *pid,
+                pid: first.pid,
             });
         }
-        for (pid, is_shim) in targets {
+        for Target { pid, is_shim } in targets {
             // A shim gets time to kill its descendants, since it also finds those that cleared their environment.
             let is_graceful = is_shim && begun.elapsed() < SHIM_GRACE;
             let signal = if is_graceful {
@@ -131,7 +120,24 @@ fn kill_all(is_target: impl Fn(i32, &Environment) -> bool) -> Result<usize, Stra
             let _ = kill(Pid::from_raw(pid), signal);
         }
         std::thread::sleep(POLL_INTERVAL);
+        targets = find_targets(&is_target);
     }
+    Ok(n_in_first_scan)
+}
+
+/// A process to kill.
+struct Target {
+    pid: i32,
+    is_shim: bool,
+}
+
+fn find_targets(is_target: &impl Fn(i32, &Environment) -> bool) -> Vec<Target> {
+    let targets = all_pids().into_iter().filter_map(|pid| {
+        let environment = Environment::read(pid)?;
+        let is_shim = environment.get(SHIM_MARK).is_some();
+        is_target(pid, &environment).then_some(Target { pid, is_shim })
+    });
+    targets.collect()
 }
 
 /// The environment a process was started with.

@@ -3,30 +3,27 @@
 //! The *shim* is the process that supervises the container's command. It is started first, and runs the command only
 //! on the message `go`, which the agent sends after it has recorded the shim's process.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
 use regency_agent_core::Exit;
-use tokio::sync::oneshot;
+use regency_wire::v1::agent::ProcessIo;
+use tokio::net::UnixStream;
+use tokio::sync::{mpsc, oneshot};
 
 use super::entry::{ContainerEntry, ContainerPhase};
-use super::name::ContainerName;
-use super::record::{self, ContainerConfig, Record};
-use super::request::{LaunchError, LaunchOutcome, LaunchRequest, Placement};
+use super::record::{self, ContainerConfig};
+use super::request::{LaunchError, LaunchOutcome, LaunchRequest};
+use super::sandbox;
+use super::setup::{is_relayed_by_agent, set_up_container};
 use super::switchboard::{self, ContainerIo};
 use super::table::Containers;
-use super::{limits, sandbox};
 use crate::containerizer::fetch::Destination;
-use crate::containerizer::launcher::command::{SpecError, program};
 use crate::containerizer::launcher::{
-    self, LaunchContext, PreparedShim, START_TIMEOUT, Shim, ShimFolder, ShimSocket,
+    self, PreparedShim, START_TIMEOUT, Shim, ShimFolder, ShimSocket,
 };
 use crate::metrics;
-use crate::shim::protocol::confinement::Confinement;
 use crate::shim::protocol::sandbox_path::SandboxPath;
-use crate::shim::protocol::spec::{ContainerSpec, Io};
-use crate::store::format_version::Version;
 
 /// Limit of ended containers that are remembered until their removal; the oldest are dropped.
 const ENDED_MAX: usize = 1024;
@@ -112,48 +109,39 @@ impl Containers {
                 return Err(error);
             }
         };
-        // A kill may have arrived just after the preparation, when the entry had no shim to signal yet.
-        let is_killed = {
-            let mut state = entry.state();
-            state.shim = Some(shim.clone());
-            state.is_kill_requested
-        };
-        let started = if is_killed {
-            // Without `go` nothing runs.
-            drop(socket);
-            Err(anyhow::anyhow!("it was killed before it ran"))
-        } else {
-            start_command(socket).await
-        };
-        match started {
-            Ok(socket) => {
-                // The command runs. Unless its output goes to files, a background task now relays its input and output
-                // over the shim's socket.
-                if is_relayed_by_agent(io) {
-                    let messages = switchboard::messages_max(self.limits.output_bytes);
-                    let (container_io, io_loop) = ContainerIo::start(socket, output, messages);
-                    entry.state().container_io = Some(container_io);
-                    let io_entry = Arc::clone(&entry);
-                    self.spawn(async move {
-                        io_loop.await;
-                        // The container or its connection has ended.
-                        io_entry.destroy();
-                    });
-                }
-                entry
-                    .phase
-                    .send_replace(ContainerPhase::Running(shim.process()));
-                // The launch is complete, so the container's end is awaited in the background.
-                let watch = Arc::clone(&self).wait_and_record_end(entry, shim);
-                self.spawn(watch);
-                Ok(())
-            }
+        let socket = match start_unless_killed(&entry, &shim, socket).await {
+            Ok(socket) => socket,
             Err(error) => {
                 let exit = self.wait_for_exit_message(&entry, shim).await;
                 self.discard_unstarted(&entry);
-                Err(error.context(exit))
+                return Err(error.context(exit));
             }
+        };
+        if is_relayed_by_agent(io) {
+            self.spawn_io_relay(&entry, socket, output);
         }
+        entry
+            .phase
+            .send_replace(ContainerPhase::Running(shim.process()));
+        self.spawn(Arc::clone(&self).wait_and_record_end(entry, shim));
+        Ok(())
+    }
+
+    /// Relays the container's input and output over the shim's socket, and kills the container when that ends.
+    fn spawn_io_relay(
+        &self,
+        entry: &Arc<ContainerEntry>,
+        socket: UnixStream,
+        session_client: Option<mpsc::Sender<ProcessIo>>,
+    ) {
+        let messages = switchboard::messages_max(self.limits.output_bytes);
+        let (container_io, io_loop) = ContainerIo::start(socket, session_client, messages);
+        entry.state().container_io = Some(container_io);
+        let entry = Arc::clone(entry);
+        self.spawn(async move {
+            io_loop.await;
+            entry.destroy();
+        });
     }
 
     /// Waits for the end of a shim whose command did not start. Its exit may explain the failure.
@@ -269,96 +257,23 @@ impl Containers {
     }
 }
 
-/// Whether the command's input and output pass through the agent, over the shim's socket.
-fn is_relayed_by_agent(io: Io) -> bool {
-    !matches!(io, Io::Files)
-}
-
-/// Lets the command run, and waits until it does.
-async fn start_command(mut socket: ShimSocket) -> anyhow::Result<tokio::net::UnixStream> {
+/// Stores the shim in `entry`, lets the command run, and waits until it does.
+async fn start_unless_killed(
+    entry: &ContainerEntry,
+    shim: &Shim,
+    mut socket: ShimSocket,
+) -> anyhow::Result<UnixStream> {
+    // A kill may have arrived just after the preparation, when the entry had no shim to signal yet.
+    let is_killed = {
+        let mut state = entry.state();
+        state.shim = Some(shim.clone());
+        state.is_kill_requested
+    };
+    if is_killed {
+        // This closes the socket without `go`, so the shim exits and nothing runs.
+        anyhow::bail!("it was killed before it ran");
+    }
     socket.go()?;
     let running = tokio::time::timeout(START_TIMEOUT, socket.running()).await;
     running.context("its process did not start in time")?
-}
-
-/// Creates the container's sandbox and writes its record. Returns the spec to run there.
-fn set_up_container(
-    context: &LaunchContext,
-    folder: &ShimFolder,
-    request: LaunchRequest,
-) -> anyhow::Result<(ContainerSpec, ContainerConfig)> {
-    let LaunchRequest {
-        name,
-        command,
-        io,
-        placement,
-        resources,
-        resources_json,
-        ..
-    } = request;
-    let mut confinement = match &placement {
-        Placement::Standalone => Confinement::default(),
-        Placement::BelowParentSandbox(parent_container)
-        | Placement::InParentSandbox(parent_container) => parent_container.confinement.clone(),
-    };
-    let (config, parent) = sandbox::make(context, &name, &command, placement)?;
-    // Three steps can still fail: writing the record, creating the cgroups, and converting the command into the program
-    // to run. They are chained so that a failure of any of them reaches the removal of the sandbox below.
-    let setup = write_record(context, folder.path(), &name, &config, &io, resources_json)
-        .and_then(|()| {
-            limits::set_up_cgroups(context, folder.path(), &name, &resources, &mut confinement)
-        })
-        .and_then(|()| Ok(program(command).ok_or(SpecError::NoCommand)?));
-    let program = match setup {
-        Ok(program) => program,
-        Err(error) => {
-            // A leftover sandbox would block the next launch with this id.
-            sandbox::remove(&config)?;
-            return Err(error);
-        }
-    };
-    let mut environment = config.environment.clone();
-    environment.extend(folder.markers().variables());
-    let spec = ContainerSpec {
-        version: Version::default(),
-        program,
-        environment,
-        owner: config.owner,
-        base: config.base.clone(),
-        within: config.within.clone(),
-        parent: parent.map(|process| (process.pid, process.start_ticks)),
-        io,
-        confinement,
-        output: context.output_limits,
-    };
-    Ok((spec, config))
-}
-
-/// Writes the record from which the container is recovered after a crash.
-fn write_record(
-    context: &LaunchContext,
-    folder: &Path,
-    name: &ContainerName,
-    config: &ContainerConfig,
-    io: &Io,
-    resources: String,
-) -> anyhow::Result<()> {
-    // A container whose input and output the agent relays is tied to the agent: it ends when the agent does.
-    let tied = is_relayed_by_agent(*io);
-    let mut config = config.clone();
-    if tied {
-        // The environment may hold secrets, and is not needed after a restart of the agent, which ends this container.
-        config.environment.clear();
-    }
-    let record = Record {
-        version: Version::default(),
-        name: name.clone(),
-        epoch: context.epoch,
-        tied,
-        config,
-        resources,
-    };
-    // Files left by an earlier container with this id would be mistaken for this one's exit.
-    record::remove(folder)?;
-    record::create(folder, &record).context("cannot note the container")
 }

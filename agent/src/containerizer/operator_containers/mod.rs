@@ -6,7 +6,7 @@
 //!
 //! * [`name`]: container ids. [`request`]: launch requests. [`sandbox`]: working directory, user and environment.
 //! * [`table`]: all containers, and the operations on them. [`entry`]: one container.
-//! * [`launch`]: launching and watching one. [`recover`]: recovery after a restart.
+//! * [`launch`]: launching and watching one, with its [`setup`]. [`recover`]: recovery after a restart.
 //! * [`limits`]: cgroups. [`switchboard`]: input and output.
 
 mod entry;
@@ -17,6 +17,7 @@ mod record;
 mod recover;
 mod request;
 mod sandbox;
+mod setup;
 pub(crate) mod switchboard;
 mod table;
 

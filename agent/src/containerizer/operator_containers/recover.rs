@@ -13,12 +13,8 @@ use super::entry::{ContainerEntry, ContainerPhase};
 use super::table::{Containers, Limits};
 use super::{limits, record};
 use crate::containerizer::fetch::Fetcher;
-use crate::containerizer::launcher::{LaunchContext, RecoveredShim, Shim, strays};
-
-fn parse_resources(json: &str) -> Option<Resources> {
-    let list: Vec<v1::Resource> = serde_json::from_str(json).ok()?;
-    Some(regency_wire::resources::from_wire(&list).ok()?.resources)
-}
+use crate::containerizer::launcher::{LaunchContext, RecoveredShim, Shim, ShimFolder, strays};
+use crate::shim::protocol::termination::Termination;
 
 impl Containers {
     /// Adopts the containers of an earlier run of the agent, and kills those whose I/O was tied to that run. Blocks.
@@ -62,25 +58,31 @@ impl Containers {
         }
         let recovered_shim = match process {
             Some(process) if !record.tied => Shim::find(&self.context, process, folder.clone())?,
-            _ => {
-                // Either the container is tied, and should have exited with the previous agent, or no shim was recorded
-                // for it, so that its command never ran. Kill any processes that remain, which are recognized by
-                // markers in their environment, and wait for their exit before reading how the container ended.
-                strays::kill_marked(folder.markers());
-                RecoveredShim::Ended(folder.collect_termination())
-            }
+            // A tied container should have exited with the previous agent. Without a shim, the command never ran.
+            Some(_) | None => RecoveredShim::Ended(kill_and_collect_termination(&folder)),
         };
         let resources = parse_resources(&record.resources).unwrap_or_default();
         // An ended container is adopted too: that loads the record of its cgroups, which the release below needs in
         // order to remove them.
         limits::adopt(&self.context, folder.path(), &record.name, &resources);
-        if let RecoveredShim::Ended(_) = recovered_shim {
+        let is_alive = matches!(recovered_shim, RecoveredShim::Alive(_));
+        if !is_alive {
             self.context
                 .isolation
                 .release_container(&record.name.to_string());
         }
         let entry = ContainerEntry::new(record.name, folder, resources);
         entry.state().config = Some(record.config);
+        self.add_recovered_entry(entry, recovered_shim);
+        Ok(is_alive)
+    }
+
+    /// Enters a container into the table, and watches it if it runs.
+    fn add_recovered_entry(
+        self: &Arc<Self>,
+        entry: Arc<ContainerEntry>,
+        recovered_shim: RecoveredShim,
+    ) {
         let mut table = self.table();
         table.entries.insert(entry.name.clone(), Arc::clone(&entry));
         match recovered_shim {
@@ -91,13 +93,22 @@ impl Containers {
                     .phase
                     .send_replace(ContainerPhase::Running(shim.process()));
                 self.spawn(Arc::clone(self).wait_and_record_end(entry, shim));
-                Ok(true)
             }
             RecoveredShim::Ended(end) => {
                 entry.phase.send_replace(ContainerPhase::Ended(end));
                 table.ended.push_back(entry.name.clone());
-                Ok(false)
             }
         }
     }
+}
+
+/// Kills the remaining processes of a container, and waits for their exit before it reads how the container ended.
+fn kill_and_collect_termination(folder: &ShimFolder) -> Termination {
+    strays::kill_marked(folder.markers());
+    folder.collect_termination()
+}
+
+fn parse_resources(json: &str) -> Option<Resources> {
+    let list: Vec<v1::Resource> = serde_json::from_str(json).ok()?;
+    Some(regency_wire::resources::from_wire(&list).ok()?.resources)
 }

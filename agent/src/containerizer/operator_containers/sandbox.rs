@@ -41,43 +41,11 @@ pub(super) fn make(
 ) -> anyhow::Result<(ContainerConfig, Option<ProcessRef>)> {
     match placement {
         Placement::Standalone => {
-            let owner = requested_or_parent_owner(context, command, None)?;
-            let root = context.paths.standalone_sandboxes();
-            files::create_traversable(context.paths.root(), &root)?;
-            let config = own_sandbox_config(
-                context,
-                name,
-                command,
-                owner,
-                root.join(name.leaf_id()),
-                ".".into(),
-            );
-            sandbox::make(
-                &root,
-                Path::new(name.leaf_id()),
-                owner,
-                context.volume_rules.mode,
-            )
-            .with_context(|| format!("cannot make the sandbox {}", config.base.display()))?;
+            let config = make_standalone(context, name, command)?;
             Ok((config, None))
         }
         Placement::BelowParentSandbox(parent) => {
-            let owner = requested_or_parent_owner(context, command, parent.config.owner)?;
-            let base = parent.config.base;
-            let within = if parent.config.within == Path::new(".") {
-                Path::new(NESTED).join(name.leaf_id())
-            } else {
-                parent.config.within.join(NESTED).join(name.leaf_id())
-            };
-            sandbox::make(&base, &within, owner, context.volume_rules.mode)
-                .with_context(|| format!("cannot make the sandbox {}", within.display()))?;
-            let mut config = own_sandbox_config(context, name, command, owner, base, within);
-            if context.gpus.is_some() {
-                // The parent's GPU variables come first, so that the command can override them with fewer devices.
-                let mut inherited = parent.config.environment;
-                inherited.retain(|(name, _)| GPU_VARIABLES.contains(&name.as_str()));
-                config.environment.splice(..0, inherited);
-            }
+            let config = make_below_parent(context, name, command, parent.config)?;
             Ok((config, Some(parent.process)))
         }
         Placement::InParentSandbox(parent) => {
@@ -89,6 +57,57 @@ pub(super) fn make(
             Ok((config, Some(parent.process)))
         }
     }
+}
+
+fn make_standalone(
+    context: &LaunchContext,
+    name: &ContainerName,
+    command: &v1::CommandInfo,
+) -> anyhow::Result<ContainerConfig> {
+    let owner = requested_or_parent_owner(context, command, None)?;
+    let root = context.paths.standalone_sandboxes();
+    files::create_traversable(context.paths.root(), &root)?;
+    let config = own_sandbox_config(
+        context,
+        name,
+        command,
+        owner,
+        root.join(name.leaf_id()),
+        ".".into(),
+    );
+    sandbox::make(
+        &root,
+        Path::new(name.leaf_id()),
+        owner,
+        context.volume_rules.mode,
+    )
+    .with_context(|| format!("cannot make the sandbox {}", config.base.display()))?;
+    Ok(config)
+}
+
+fn make_below_parent(
+    context: &LaunchContext,
+    name: &ContainerName,
+    command: &v1::CommandInfo,
+    parent: ContainerConfig,
+) -> anyhow::Result<ContainerConfig> {
+    let owner = requested_or_parent_owner(context, command, parent.owner)?;
+    let base = parent.base;
+    let within = if parent.within == Path::new(".") {
+        Path::new(NESTED).join(name.leaf_id())
+    } else {
+        parent.within.join(NESTED).join(name.leaf_id())
+    };
+    sandbox::make(&base, &within, owner, context.volume_rules.mode)
+        .with_context(|| format!("cannot make the sandbox {}", within.display()))?;
+    let mut config = own_sandbox_config(context, name, command, owner, base, within);
+    if context.gpus.is_some() {
+        // The parent's GPU variables come first, so that the command can override them with fewer devices.
+        let mut inherited = parent.environment;
+        inherited.retain(|(name, _)| GPU_VARIABLES.contains(&name.as_str()));
+        config.environment.splice(..0, inherited);
+    }
+    Ok(config)
 }
 
 /// Removes the directory that was made for a container.

@@ -210,36 +210,10 @@ fn parse_source(
             Some(host) => Ok(Source::Host(absolute("source.host_path.path", &host.path)?)),
             None => invalid("source.host_path", "is missing"),
         },
-        SourceType::SandboxPath => {
-            let Some(path) = &source.sandbox_path else {
-                return invalid("source.sandbox_path", "is missing");
-            };
-            let subpath = sandbox_relative("source.sandbox_path.path", &path.path)?;
-            match (path.r#type(), consumer) {
-                (PathType::Self_, _) => Ok(Source::OwnSandbox(subpath)),
-                // With a path such as `a/b`, another task of the group could replace `b` by a symbolic link before
-                // Docker mounts it, and Docker would follow that link as root.
-                (PathType::Parent, VolumeConsumer::DockerInGroup)
-                    if subpath.components().count() > 1 =>
-                {
-                    invalid(
-                        "source.sandbox_path.path",
-                        format!("is '{}'; with an image it must be one name", path.path),
-                    )
-                }
-                (PathType::Parent, VolumeConsumer::InGroup | VolumeConsumer::DockerInGroup) => {
-                    Ok(Source::ParentSandbox(subpath))
-                }
-                (PathType::Parent, _) => invalid(
-                    "source.sandbox_path.type",
-                    "is PARENT, which only tasks of groups have; use SELF",
-                ),
-                (PathType::Unknown, _) => invalid(
-                    "source.sandbox_path.type",
-                    "is missing; give SELF or PARENT",
-                ),
-            }
-        }
+        SourceType::SandboxPath => match &source.sandbox_path {
+            Some(path) => parse_sandbox_path(path, consumer),
+            None => invalid("source.sandbox_path", "is missing"),
+        },
         SourceType::DockerVolume => match (&source.docker_volume, consumer.is_docker()) {
             (Some(volume), true) => Ok(Source::Docker {
                 driver: volume.driver.clone(),
@@ -266,6 +240,35 @@ fn parse_source(
             "is none that agents of this release show; use HOST_PATH or SANDBOX_PATH",
         ),
         SourceType::Unknown => invalid("source.type", "is missing"),
+    }
+}
+
+fn parse_sandbox_path(
+    path: &v1::volume::source::SandboxPath,
+    consumer: VolumeConsumer,
+) -> Result<Source, InvalidField> {
+    let subpath = sandbox_relative("source.sandbox_path.path", &path.path)?;
+    match (path.r#type(), consumer) {
+        (PathType::Self_, _) => Ok(Source::OwnSandbox(subpath)),
+        // With a path such as `a/b`, another task of the group could replace `b` by a symbolic link before
+        // Docker mounts it, and Docker would follow that link as root.
+        (PathType::Parent, VolumeConsumer::DockerInGroup) if subpath.components().count() > 1 => {
+            invalid(
+                "source.sandbox_path.path",
+                format!("is '{}'; with an image it must be one name", path.path),
+            )
+        }
+        (PathType::Parent, VolumeConsumer::InGroup | VolumeConsumer::DockerInGroup) => {
+            Ok(Source::ParentSandbox(subpath))
+        }
+        (PathType::Parent, _) => invalid(
+            "source.sandbox_path.type",
+            "is PARENT, which only tasks of groups have; use SELF",
+        ),
+        (PathType::Unknown, _) => invalid(
+            "source.sandbox_path.type",
+            "is missing; give SELF or PARENT",
+        ),
     }
 }
 
