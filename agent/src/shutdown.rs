@@ -98,34 +98,35 @@ fn signal_and_wait(
 
 /// The container id of each shim, by pid.
 fn find_shims(work_dir: &Path) -> anyhow::Result<BTreeMap<i32, String>> {
-    if !work_dir
-        .try_exists()
-        .with_context(|| unreadable_message(work_dir))?
-    {
+    let unreadable = || unreadable_message(work_dir);
+    if !work_dir.try_exists().with_context(unreadable)? {
         return Ok(BTreeMap::new());
     }
-    let root = work_dir
-        .canonicalize()
-        .with_context(|| unreadable_message(work_dir))?;
-    let work_dir_id =
-        mountinfo::directory_id(&root).with_context(|| unreadable_message(work_dir))?;
+    let root = work_dir.canonicalize().with_context(unreadable)?;
+    let work_dir_id = mountinfo::directory_id(&root).with_context(unreadable)?;
     let shims = all_pids().into_iter().filter_map(|pid| {
-        let environment = Environment::read(pid)?;
-        environment.get(SHIM_MARK)?;
-        let is_ours = match environment.get(WORK_DIR_ID) {
-            Some(shim_dir_id) => shim_dir_id == work_dir_id,
-            // Shims of releases before 0.3.0 have only the path.
-            None => Path::new(environment.get(WORK_DIR)?) == root,
-        };
-        // The command of a health check has a shim too, but is not a task.
-        let command_line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        let is_check = command_line
-            .split(|byte| *byte == 0)
-            .any(|word| word == CHECK_FLAG.as_bytes());
-        let container = environment.get(CONTAINER)?.to_owned();
-        (is_ours && !is_check).then_some((pid, container))
+        let container = supervised_container(pid, &root, &work_dir_id)?;
+        Some((pid, container))
     });
     Ok(shims.collect())
+}
+
+/// The container id of the process `pid`, if it is the shim of a task of the work directory `root`.
+fn supervised_container(pid: i32, root: &Path, work_dir_id: &str) -> Option<String> {
+    let environment = Environment::read(pid)?;
+    environment.get(SHIM_MARK)?;
+    let is_ours = match environment.get(WORK_DIR_ID) {
+        Some(shim_dir_id) => shim_dir_id == work_dir_id,
+        // Shims of releases before 0.3.0 have only the path.
+        None => Path::new(environment.get(WORK_DIR)?) == root,
+    };
+    // The command of a health check has a shim too, but is not a task.
+    let command_line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    let is_check = command_line
+        .split(|byte| *byte == 0)
+        .any(|word| word == CHECK_FLAG.as_bytes());
+    let container = environment.get(CONTAINER)?.to_owned();
+    (is_ours && !is_check).then_some(container)
 }
 
 fn unreadable_message(work_dir: &Path) -> String {

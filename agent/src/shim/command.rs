@@ -56,6 +56,18 @@ enum PidNamespace {
     Joined(File),
 }
 
+impl PidNamespace {
+    fn for_confinement(confinement: &Confinement) -> Result<Self, StartError> {
+        match &confinement.joins {
+            Some(shim_folder) => open_namespace(shim_folder, "pid")
+                .map(Self::Joined)
+                .map_err(|error| StartError::NotEntered(format!("{error:#}"))),
+            None if confinement.pid_namespace => Ok(Self::New),
+            None => Ok(Self::Shared),
+        }
+    }
+}
+
 /// A spawned command.
 pub(super) struct RunningCommand {
     /// The command's first process.
@@ -113,25 +125,13 @@ impl PreparedCommand {
             owner,
             confinement: confinement.clone(),
         };
-        // The pid namespace decides the entry method. All cases but one need the second stage.
-        let namespace = match &confinement.joins {
-            // The command joins a running container, whose shim has this folder.
-            Some(folder) => {
-                let namespace_file = open_namespace(folder, "pid");
-                PidNamespace::Joined(
-                    namespace_file.map_err(|error| StartError::NotEntered(format!("{error:#}")))?,
-                )
-            }
-            None if confinement.pid_namespace => PidNamespace::New,
-            // With neither another pid namespace nor threads, the child can enter right after the fork.
-            None if is_single_threaded() => {
-                return Ok(Self {
-                    command: program_command(program, environment)?,
-                    entry: EntryMethod::Forked(Box::new(destination)),
-                });
-            }
-            None => PidNamespace::Shared,
-        };
+        let namespace = PidNamespace::for_confinement(confinement)?;
+        if matches!(namespace, PidNamespace::Shared) && is_single_threaded() {
+            return Ok(Self {
+                command: program_command(program, environment)?,
+                entry: EntryMethod::Forked(Box::new(destination)),
+            });
+        }
         let channel = ExecChannel::new(program, environment, destination)?;
         // With `INIT_FLAG`, the second stage remains as process 1 of the new namespace until the command ends.
         // With `ENTER_FLAG`, it replaces itself with the command.

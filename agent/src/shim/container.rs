@@ -15,13 +15,11 @@
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use regency_agent_core::Exit;
-use tokio::sync::{Notify, mpsc};
-use tokio::task::JoinSet;
+use tokio::sync::Notify;
 
 use super::command::{CANNOT_START_STATUS, PreparedCommand, RunningCommand, StartError};
 use super::descendants;
@@ -30,10 +28,9 @@ use super::oom::{OomWatcher, wait_for_oom_kill};
 use super::output::{self, Outputs, PipeCopiers};
 use super::protocol::constants::{RUNNING, STARTED_FILE};
 use super::protocol::exit_file;
-use super::protocol::frame::{StdioFrame, StdioFrameKind};
 use super::protocol::spec::{ContainerSpec, Io};
 use super::status_files::{write_command_pid, write_oom_limitation};
-use super::streams::{FRAMES_AHEAD, read_agent_frames, start_attached, write_frames};
+use super::streams::{Relay, start_attached};
 use crate::os::files;
 use crate::os::process::PidFd;
 
@@ -67,156 +64,139 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
             }
         };
         files::create_private(&folder.join(STARTED_FILE))?;
+        let mut supervisor = Supervisor {
+            folder,
+            signals: &mut signals,
+            parent: parent.as_ref(),
+            oom_watcher: OomWatcher::watch(spec.confinement.memory.as_deref()),
+        };
         match spec.io {
-            Io::Files => run_detached(folder, &spec, socket, &mut signals, parent.as_ref()).await,
-            Io::Pipes | Io::Terminal { .. } => {
-                run_attached(folder, &spec, socket, &mut signals, parent.as_ref()).await
-            }
+            Io::Files => supervisor.run_detached(&spec, socket).await,
+            Io::Pipes | Io::Terminal { .. } => supervisor.run_attached(&spec, socket).await,
         }
     });
     descendants::kill_all();
     result
 }
 
-fn start(spec: &ContainerSpec) -> Result<(RunningCommand, PipeCopiers), StartError> {
+/// Runs one container, and records in `folder` how it ended.
+struct Supervisor<'a> {
+    folder: &'a Path,
+    signals: &'a mut Signals,
+    parent: Option<&'a PidFd>,
+    oom_watcher: Option<OomWatcher>,
+}
+
+impl Supervisor<'_> {
+    /// Runs a container that is independent of the agent.
+    async fn run_detached(
+        &mut self,
+        spec: &ContainerSpec,
+        mut socket: UnixStream,
+    ) -> anyhow::Result<()> {
+        let exit = match start_detached(spec) {
+            Ok((command, copiers)) => {
+                write_command_pid(self.folder, command.pid);
+                // The agent may be gone by now; the command does not depend on it.
+                let _ = socket.write_all(RUNNING.as_bytes());
+                drop(socket);
+                close_stdin();
+                let exit = self.wait_for_exit(command, None).await?;
+                descendants::kill_all();
+                copiers.finish();
+                write_oom_limitation(self.folder, &mut self.oom_watcher);
+                exit
+            }
+            Err(error) => {
+                let _ = socket.write_all(RUNNING.as_bytes());
+                output::report_start_failure(
+                    output::open_in_container(spec, "stderr"),
+                    &spec.program,
+                    &error,
+                );
+                Exit::Exited(CANNOT_START_STATUS)
+            }
+        };
+        exit_file::write(self.folder, exit)?;
+        Ok(())
+    }
+
+    /// Runs a container whose input and output go through the agent.
+    async fn run_attached(
+        &mut self,
+        spec: &ContainerSpec,
+        mut socket: UnixStream,
+    ) -> anyhow::Result<()> {
+        let start_result = start_attached(spec);
+        if let Ok((command, _)) = &start_result {
+            write_command_pid(self.folder, command.pid);
+        }
+        // If the agent is gone, the container ends: `run` kills its processes.
+        if socket.write_all(RUNNING.as_bytes()).is_err() {
+            return Ok(());
+        }
+        // Standard input is a second descriptor of the socket.
+        close_stdin();
+        socket.set_nonblocking(true)?;
+        let (from_agent, to_agent) = tokio::net::UnixStream::from_std(socket)?.into_split();
+        let mut relay = Relay::new(to_agent);
+        let exit = match start_result {
+            Ok((command, streams)) => {
+                let _input_tasks = relay.connect(streams, from_agent);
+                let exit = self
+                    .wait_for_exit(command, Some(relay.disconnect_signal()))
+                    .await?;
+                descendants::kill_all();
+                write_oom_limitation(self.folder, &mut self.oom_watcher);
+                exit
+            }
+            Err(error) => {
+                let text = format!("{}\n", output::start_failure_text(&spec.program, &error));
+                relay.send_stderr(text).await;
+                Exit::Exited(CANNOT_START_STATUS)
+            }
+        };
+        exit_file::write(self.folder, exit)?;
+        // The command's processes are gone, so its output ends. The timeout is for an agent that does not read it.
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, relay.drain()).await;
+        Ok(())
+    }
+
+    /// Waits for the command's first process to exit. Kills the container if its parent exits or the agent disconnects.
+    async fn wait_for_exit(
+        &mut self,
+        mut command: RunningCommand,
+        disconnect: Option<&Notify>,
+    ) -> anyhow::Result<Exit> {
+        let orphaning = wait_until_orphaned(self.parent, disconnect);
+        tokio::pin!(orphaning);
+        let mut is_orphaned = false;
+        loop {
+            if let Some(exit) = command.reap()? {
+                return Ok(exit);
+            }
+            tokio::select! {
+                _ = self.signals.child.recv() => {}
+                _ = self.signals.terminate.recv() => {
+                    // If it has exited already, the next round reaps it.
+                    let _ = kill(command.pid, Signal::SIGTERM);
+                }
+                _ = self.signals.destroy.recv() => descendants::signal_all(Signal::SIGKILL),
+                () = wait_for_oom_kill(&mut self.oom_watcher) => descendants::signal_all(Signal::SIGKILL),
+                () = &mut orphaning, if !is_orphaned => {
+                    is_orphaned = true;
+                    descendants::signal_all(Signal::SIGKILL);
+                }
+            }
+        }
+    }
+}
+
+fn start_detached(spec: &ContainerSpec) -> Result<(RunningCommand, PipeCopiers), StartError> {
     let outputs = Outputs::for_container(spec)?;
     let command = PreparedCommand::for_container(spec)?;
     let command = command.start_with_files(outputs.stdout, outputs.stderr)?;
     Ok((command, outputs.copiers))
-}
-
-/// Runs a container that is independent of the agent.
-async fn run_detached(
-    folder: &Path,
-    spec: &ContainerSpec,
-    mut socket: UnixStream,
-    signals: &mut Signals,
-    parent: Option<&PidFd>,
-) -> anyhow::Result<()> {
-    let mut oom_watcher = OomWatcher::watch(spec.confinement.memory.as_deref());
-    let exit = match start(spec) {
-        Ok((command, copiers)) => {
-            write_command_pid(folder, command.pid);
-            // The agent may be gone by now; the command does not depend on it.
-            let _ = socket.write_all(RUNNING.as_bytes());
-            drop(socket);
-            close_stdin();
-            let exit = wait_for_exit(command, signals, &mut oom_watcher, parent, None).await?;
-            descendants::kill_all();
-            copiers.finish();
-            write_oom_limitation(folder, &mut oom_watcher);
-            exit
-        }
-        Err(error) => {
-            let _ = socket.write_all(RUNNING.as_bytes());
-            output::report_start_failure(
-                output::open_in_container(spec, "stderr"),
-                &spec.program,
-                &error,
-            );
-            Exit::Exited(CANNOT_START_STATUS)
-        }
-    };
-    exit_file::write(folder, exit)?;
-    Ok(())
-}
-
-/// Runs a container whose input and output go through the agent.
-async fn run_attached(
-    folder: &Path,
-    spec: &ContainerSpec,
-    mut socket: UnixStream,
-    signals: &mut Signals,
-    parent: Option<&PidFd>,
-) -> anyhow::Result<()> {
-    let mut oom_watcher = OomWatcher::watch(spec.confinement.memory.as_deref());
-    let start_result = start_attached(spec);
-    if let Ok((command, _)) = &start_result {
-        write_command_pid(folder, command.pid);
-    }
-    // If the agent is gone, the container ends: `run` kills its processes.
-    if socket.write_all(RUNNING.as_bytes()).is_err() {
-        return Ok(());
-    }
-    // Standard input is a second descriptor of the socket.
-    close_stdin();
-    socket.set_nonblocking(true)?;
-    let (from_agent, to_agent) = tokio::net::UnixStream::from_std(socket)?.into_split();
-    let disconnect = Arc::new(Notify::new());
-    let (frames, frame_queue) = mpsc::channel(FRAMES_AHEAD);
-    let mut writer_task = JoinSet::new();
-    writer_task.spawn(write_frames(to_agent, frame_queue, Arc::clone(&disconnect)));
-    let (exit, mut output_tasks) = match start_result {
-        Ok((command, streams)) => {
-            let mut output_tasks = JoinSet::new();
-            // These tasks end with the command, or when the agent stops sending.
-            let mut input_tasks = JoinSet::new();
-            let input = streams.start_relay(&mut output_tasks, &mut input_tasks, &frames);
-            input_tasks.spawn(read_agent_frames(
-                from_agent,
-                input,
-                Arc::clone(&disconnect),
-            ));
-            let exit = wait_for_exit(
-                command,
-                signals,
-                &mut oom_watcher,
-                parent,
-                Some(&disconnect),
-            )
-            .await?;
-            descendants::kill_all();
-            write_oom_limitation(folder, &mut oom_watcher);
-            (exit, output_tasks)
-        }
-        Err(error) => {
-            let text = format!("{}\n", output::start_failure_text(&spec.program, &error));
-            let frame = StdioFrame::new(StdioFrameKind::Stderr, text.into_bytes());
-            // The receiver may be gone.
-            let _ = frames.send(frame).await;
-            (Exit::Exited(CANNOT_START_STATUS), JoinSet::new())
-        }
-    };
-    exit_file::write(folder, exit)?;
-    // All processes of the command are gone, so its output ends. The timeout is for an agent that does not read it.
-    let drain = async {
-        while output_tasks.join_next().await.is_some() {}
-        drop(frames);
-        while writer_task.join_next().await.is_some() {}
-    };
-    let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
-    Ok(())
-}
-
-/// Waits for the exit of the command's first process. Kills the container if its parent exits or the agent disconnects.
-async fn wait_for_exit(
-    mut command: RunningCommand,
-    signals: &mut Signals,
-    oom_watcher: &mut Option<OomWatcher>,
-    parent: Option<&PidFd>,
-    disconnect: Option<&Notify>,
-) -> anyhow::Result<Exit> {
-    let orphaning = wait_until_orphaned(parent, disconnect);
-    tokio::pin!(orphaning);
-    let mut is_orphaned = false;
-    loop {
-        if let Some(exit) = command.reap()? {
-            return Ok(exit);
-        }
-        tokio::select! {
-            _ = signals.child.recv() => {}
-            _ = signals.terminate.recv() => {
-                // If it has exited already, the next round reaps it.
-                let _ = kill(command.pid, Signal::SIGTERM);
-            }
-            _ = signals.destroy.recv() => descendants::signal_all(Signal::SIGKILL),
-            () = wait_for_oom_kill(oom_watcher) => descendants::signal_all(Signal::SIGKILL),
-            () = &mut orphaning, if !is_orphaned => {
-                is_orphaned = true;
-                descendants::signal_all(Signal::SIGKILL);
-            }
-        }
-    }
 }
 
 /// Completes when the parent container exits or the agent disconnects.

@@ -135,18 +135,10 @@ impl RotatedFile {
     }
 
     fn rotate(&mut self, size: u64) -> io::Result<()> {
-        let name = |n| Offsets::rotated_file_name(&self.name, n);
         let n_kept = self.limit.rotated;
-        if n_kept > 0
-            && let Ok(oldest) = statat(&self.dir, name(n_kept), AtFlags::SYMLINK_NOFOLLOW)
-        {
-            // The oldest file is removed first, since the next steps may need its space.
-            self.remove(&name(n_kept))?;
-            // The count is capped, because the task's user may have put a file of any size there.
-            count_dropped(
-                DropCause::Rotated,
-                oldest.st_size.unsigned_abs().min(self.limit.bytes),
-            );
+        if n_kept > 0 {
+            // This comes first, since the next steps may need the space.
+            self.remove_oldest_file()?;
         }
         let temporary_name = format!(".{}.new", self.name);
         let next = self.create(&temporary_name)?;
@@ -155,16 +147,35 @@ impl RotatedFile {
         offsets.rotate(size, inode, n_kept);
         // The index is written before the renames. Readers wait until it matches the files.
         self.write_offsets(&offsets)?;
-        for n in (0..n_kept).rev() {
-            match renameat(&self.dir, name(n), &self.dir, name(n + 1)) {
-                Ok(()) | Err(Errno::NOENT) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
+        self.shift_file_names()?;
         renameat(&self.dir, &temporary_name, &self.dir, &self.name)?;
         (self.file, self.inode) = (next, inode);
         if n_kept == 0 {
             count_dropped(DropCause::Rotated, size);
+        }
+        Ok(())
+    }
+
+    fn remove_oldest_file(&self) -> io::Result<()> {
+        let name = Offsets::rotated_file_name(&self.name, self.limit.rotated);
+        let Ok(oldest) = statat(&self.dir, &name, AtFlags::SYMLINK_NOFOLLOW) else {
+            return Ok(());
+        };
+        self.remove(&name)?;
+        // The count is capped, because the task's user may have put a file of any size there.
+        let bytes = oldest.st_size.unsigned_abs().min(self.limit.bytes);
+        count_dropped(DropCause::Rotated, bytes);
+        Ok(())
+    }
+
+    /// With 2 kept files, renames `stdout.1` to `stdout.2`, and then `stdout` to `stdout.1`.
+    fn shift_file_names(&self) -> io::Result<()> {
+        let name = |n| Offsets::rotated_file_name(&self.name, n);
+        for n in (0..self.limit.rotated).rev() {
+            match renameat(&self.dir, name(n), &self.dir, name(n + 1)) {
+                Ok(()) | Err(Errno::NOENT) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(())
     }

@@ -7,7 +7,6 @@ use std::io::{self, Write};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::fchown;
 use std::os::unix::process::CommandExt;
-
 use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,7 +21,7 @@ use super::protocol::spec::{ContainerSpec, Io};
 use super::terminal::Terminal;
 
 /// Limit of frames queued for the agent.
-pub(super) const FRAMES_AHEAD: usize = 4;
+const FRAMES_AHEAD: usize = 4;
 
 /// The shim's ends of the command's pipes or terminal.
 pub(super) enum CommandStreams {
@@ -51,49 +50,114 @@ pub(super) fn start_attached(
             } else {
                 None
             };
-            let (terminal, slave) = Terminal::open(rows, columns)?;
-            if let Some((user, group)) = spec.owner {
-                fchown(&slave, Some(user), Some(group))?;
-            }
-            // The command stays in our process group, which is in the foreground: a group of its own could not read
-            // until it was moved to the foreground.
-            let stdin = slave.try_clone()?;
-            let stdout = slave.try_clone()?;
-            let running_command = PreparedCommand::for_container(spec)?.start(|command| {
-                command.stdin(stdin).stdout(stdout).stderr(slave);
-            })?;
-            Ok((running_command, CommandStreams::Terminal { terminal, log }))
+            start_with_terminal(spec, rows, columns, log)
         }
         // `Io::Files` does not occur here: such a container is run detached.
-        Io::Pipes | Io::Files => {
-            let (stdin, stdin_writer) = io::pipe()?;
-            let (stdout_reader, stdout) = io::pipe()?;
-            let (stderr_reader, stderr) = io::pipe()?;
-            // Opening `/dev/stdin` and the like needs permission on the pipe itself (proc_pid_fd(5)).
-            if let Some((user, group)) = spec.owner {
-                for end in [stdin.as_fd(), stdout.as_fd(), stderr.as_fd()] {
-                    fchown(end, Some(user), Some(group))?;
-                }
-            }
-            let running_command = PreparedCommand::for_container(spec)?.start(|command| {
-                command
-                    .stdin(stdin)
-                    .stdout(stdout)
-                    .stderr(stderr)
-                    .process_group(0);
-            })?;
-            let streams = CommandStreams::Pipes {
-                stdin: pipe::Sender::from_owned_fd(stdin_writer.into())?,
-                stdout: pipe::Receiver::from_owned_fd(stdout_reader.into())?,
-                stderr: pipe::Receiver::from_owned_fd(stderr_reader.into())?,
-            };
-            Ok((running_command, streams))
+        Io::Pipes | Io::Files => start_with_pipes(spec),
+    }
+}
+
+fn start_with_terminal(
+    spec: &ContainerSpec,
+    rows: u16,
+    columns: u16,
+    log: Option<Box<dyn Write + Send>>,
+) -> Result<(RunningCommand, CommandStreams), StartError> {
+    let (terminal, slave) = Terminal::open(rows, columns)?;
+    if let Some((user, group)) = spec.owner {
+        fchown(&slave, Some(user), Some(group))?;
+    }
+    // The command stays in our process group, which is in the foreground: a group of its own could not read
+    // until it was moved to the foreground.
+    let stdin = slave.try_clone()?;
+    let stdout = slave.try_clone()?;
+    let running_command = PreparedCommand::for_container(spec)?.start(|command| {
+        command.stdin(stdin).stdout(stdout).stderr(slave);
+    })?;
+    Ok((running_command, CommandStreams::Terminal { terminal, log }))
+}
+
+fn start_with_pipes(spec: &ContainerSpec) -> Result<(RunningCommand, CommandStreams), StartError> {
+    let (stdin, stdin_writer) = io::pipe()?;
+    let (stdout_reader, stdout) = io::pipe()?;
+    let (stderr_reader, stderr) = io::pipe()?;
+    // Opening `/dev/stdin` and the like needs permission on the pipe itself (proc_pid_fd(5)).
+    if let Some((user, group)) = spec.owner {
+        for end in [stdin.as_fd(), stdout.as_fd(), stderr.as_fd()] {
+            fchown(end, Some(user), Some(group))?;
         }
+    }
+    let running_command = PreparedCommand::for_container(spec)?.start(|command| {
+        command
+            .stdin(stdin)
+            .stdout(stdout)
+            .stderr(stderr)
+            .process_group(0);
+    })?;
+    let streams = CommandStreams::Pipes {
+        stdin: pipe::Sender::from_owned_fd(stdin_writer.into())?,
+        stdout: pipe::Receiver::from_owned_fd(stdout_reader.into())?,
+        stderr: pipe::Receiver::from_owned_fd(stderr_reader.into())?,
+    };
+    Ok((running_command, streams))
+}
+
+/// The tasks that bring a command's output to the agent: `output_tasks` queue `frames`, and `writer_task` sends them.
+pub(super) struct Relay {
+    output_tasks: JoinSet<()>,
+    writer_task: JoinSet<()>,
+    frames: mpsc::Sender<StdioFrame>,
+    disconnect: Arc<Notify>,
+}
+
+impl Relay {
+    pub(super) fn new(to_agent: OwnedWriteHalf) -> Self {
+        let disconnect = Arc::new(Notify::new());
+        let (frames, frame_queue) = mpsc::channel(FRAMES_AHEAD);
+        let mut writer_task = JoinSet::new();
+        writer_task.spawn(write_frames(to_agent, frame_queue, Arc::clone(&disconnect)));
+        Self {
+            output_tasks: JoinSet::new(),
+            writer_task,
+            frames,
+            disconnect,
+        }
+    }
+
+    /// Starts relaying in both directions. Input is relayed until the returned tasks are dropped.
+    pub(super) fn connect(
+        &mut self,
+        streams: CommandStreams,
+        from_agent: OwnedReadHalf,
+    ) -> JoinSet<()> {
+        let mut input_tasks = JoinSet::new();
+        let input = streams.start_relay(&mut self.output_tasks, &mut input_tasks, &self.frames);
+        let disconnect = Arc::clone(&self.disconnect);
+        input_tasks.spawn(read_agent_frames(from_agent, input, disconnect));
+        input_tasks
+    }
+
+    /// Notified when the agent disconnects.
+    pub(super) fn disconnect_signal(&self) -> &Notify {
+        &self.disconnect
+    }
+
+    pub(super) async fn send_stderr(&self, text: String) {
+        let frame = StdioFrame::new(StdioFrameKind::Stderr, text.into_bytes());
+        // The receiver may be gone.
+        let _ = self.frames.send(frame).await;
+    }
+
+    /// Waits until the command's output has ended, and all of it is sent.
+    pub(super) async fn drain(mut self) {
+        while self.output_tasks.join_next().await.is_some() {}
+        drop(self.frames);
+        while self.writer_task.join_next().await.is_some() {}
     }
 }
 
 /// The destination of the agent's input frames.
-pub(super) struct CommandInput {
+struct CommandInput {
     /// Input for the command; an empty chunk means end of file. The agent waits for a `Taken` frame before it sends
     /// more, so the channel is never full.
     bytes: mpsc::Sender<Vec<u8>>,
@@ -102,7 +166,7 @@ pub(super) struct CommandInput {
 
 impl CommandStreams {
     /// Starts relaying between these streams and the agent. `output_tasks` finish at the end of the command's output.
-    pub(super) fn start_relay(
+    fn start_relay(
         self,
         output_tasks: &mut JoinSet<()>,
         input_tasks: &mut JoinSet<()>,
@@ -175,7 +239,7 @@ async fn write_pipe(
 }
 
 /// Reads the agent's frames until the agent disconnects.
-pub(super) async fn read_agent_frames(
+async fn read_agent_frames(
     mut socket: OwnedReadHalf,
     input: CommandInput,
     disconnect: Arc<Notify>,
@@ -201,7 +265,7 @@ pub(super) async fn read_agent_frames(
 }
 
 /// Sends the queued frames to the agent until it disconnects.
-pub(super) async fn write_frames(
+async fn write_frames(
     mut socket: OwnedWriteHalf,
     mut frames: mpsc::Receiver<StdioFrame>,
     disconnect: Arc<Notify>,

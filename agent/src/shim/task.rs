@@ -48,34 +48,44 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         if !may_run {
             return Ok(());
         }
-        files::create_private(&folder.join(STARTED_FILE))?;
-        let mut oom_watcher = OomWatcher::watch(spec.confinement.memory.as_deref());
-        let exit = match start_with_output(&spec) {
-            Ok((mut command, mut copiers)) => {
-                if spec.confinement.has_namespaces() {
-                    write_command_pid(folder, command.pid);
-                }
-                // The agent may be gone by now; the command does not depend on it.
-                let _ = socket.write_all(RUNNING.as_bytes());
-                // Standard input is a second descriptor of the socket.
-                drop(socket);
-                close_stdin();
-                let exit = tokio::select! {
-                    biased;
-                    exit = wait_for_exit(folder, &mut command, &mut signals, &mut oom_watcher) => exit?,
-                    never = start_copiers_after_delay(&spec, &mut copiers) => match never {},
-                };
-                descendants::kill_all();
-                copiers.finish();
-                sync_output_file(&spec.sandbox);
-                write_oom_limitation(folder, &mut oom_watcher);
-                exit
-            }
-            Err(error) => report_failed_start(folder, &spec, &mut socket, &error),
-        };
-        exit_file::write(folder, exit)?;
-        Ok(())
+        run_command(folder, &spec, socket, &mut signals).await
     })
+}
+
+/// Starts the command, supervises it until it ends, and records how it ended.
+async fn run_command(
+    folder: &Path,
+    spec: &CommandSpec,
+    mut socket: UnixStream,
+    signals: &mut Signals,
+) -> anyhow::Result<()> {
+    files::create_private(&folder.join(STARTED_FILE))?;
+    let mut oom_watcher = OomWatcher::watch(spec.confinement.memory.as_deref());
+    let (mut command, mut copiers) = match start_with_output(spec) {
+        Ok(started) => started,
+        Err(error) => {
+            let exit = report_failed_start(folder, spec, &mut socket, &error);
+            return Ok(exit_file::write(folder, exit)?);
+        }
+    };
+    if spec.confinement.has_namespaces() {
+        write_command_pid(folder, command.pid);
+    }
+    // The agent may be gone by now; the command does not depend on it.
+    let _ = socket.write_all(RUNNING.as_bytes());
+    // Standard input is a second descriptor of the socket.
+    drop(socket);
+    close_stdin();
+    let exit = tokio::select! {
+        biased;
+        exit = wait_for_exit(folder, &mut command, signals, &mut oom_watcher) => exit?,
+        never = start_copiers_after_delay(spec, &mut copiers) => match never {},
+    };
+    descendants::kill_all();
+    copiers.finish();
+    sync_output_file(&spec.sandbox);
+    write_oom_limitation(folder, &mut oom_watcher);
+    Ok(exit_file::write(folder, exit)?)
 }
 
 /// Reports why the command did not start, and returns the exit to record for it.

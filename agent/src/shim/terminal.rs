@@ -63,17 +63,7 @@ impl Terminal {
         frames: mpsc::Sender<StdioFrame>,
     ) {
         let mut buffer = vec![0; FRAME_BYTES_MAX];
-        loop {
-            let Ok(mut ready) = self.0.readable().await else {
-                return;
-            };
-            let read = ready.try_io(|fd| Ok(rustix::io::read(fd.get_ref(), &mut buffer)?));
-            let n = match read {
-                // The kernel reports a closed slave side as an error.
-                Ok(Ok(0) | Err(_)) => return,
-                Ok(Ok(n)) => n,
-                Err(_would_block) => continue,
-            };
+        while let Some(n) = self.read(&mut buffer).await {
             if let Some(file) = &mut log
                 && file.write_all(&buffer[..n]).is_err()
             {
@@ -97,22 +87,39 @@ impl Terminal {
             if bytes.is_empty() {
                 bytes.push(END_OF_TRANSMISSION);
             }
-            let mut rest = &bytes[..];
-            while !rest.is_empty() {
-                let Ok(mut ready) = self.0.writable().await else {
-                    return;
-                };
-                match ready.try_io(|fd| Ok(rustix::io::write(fd.get_ref(), rest)?)) {
-                    Ok(Ok(n)) => rest = &rest[n..],
-                    // No reader is left.
-                    Ok(Err(_)) => break,
-                    Err(_would_block) => {}
-                }
+            if self.write_or_discard(&bytes).await.is_err() {
+                return;
             }
             let taken = StdioFrame::new(StdioFrameKind::Taken, Vec::new());
             if frames.send(taken).await.is_err() {
                 return;
             }
         }
+    }
+
+    /// Returns the number of bytes read; `None` at the end of the output.
+    async fn read(&self, buffer: &mut [u8]) -> Option<usize> {
+        loop {
+            let mut ready = self.0.readable().await.ok()?;
+            match ready.try_io(|fd| Ok(rustix::io::read(fd.get_ref(), &mut *buffer)?)) {
+                // The kernel reports a closed slave side as an error.
+                Ok(Ok(0) | Err(_)) => return None,
+                Ok(Ok(n)) => return Some(n),
+                Err(_would_block) => {}
+            }
+        }
+    }
+
+    /// Fails only if the terminal cannot be polled.
+    async fn write_or_discard(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let mut ready = self.0.writable().await?;
+            match ready.try_io(|fd| Ok(rustix::io::write(fd.get_ref(), bytes)?)) {
+                Ok(Ok(n)) => bytes = &bytes[n..],
+                Ok(Err(_no_reader_left)) => break,
+                Err(_would_block) => {}
+            }
+        }
+        Ok(())
     }
 }
