@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use regency_runtime::Backoff;
+use regency_wire::ContentType;
 use regency_wire::v1::offer::{Operation, operation};
 use regency_wire::v1::scheduler::Call;
 use regency_wire::v1::scheduler::call::{
@@ -17,28 +17,16 @@ use regency_wire::v1::{
     AgentId, ExecutorId, ExecutorInfo, Filters, FrameworkId, OfferId, OperationStatus,
     TaskGroupInfo, TaskId, TaskInfo, TaskStatus,
 };
-use regency_wire::{ContentType, encode};
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
 
 use crate::builder::FrameworkBuilder;
-use crate::session::{ActiveSubscription, Description, Session, SessionState};
-use regency_http::{Http, RequestError};
+use crate::retries::{AttemptOutcome, CallRetries};
+use crate::session::{Description, Session};
+use regency_http::Http;
 
 /// Path of the v1 scheduler API.
 pub(crate) const SCHEDULER_PATH: &str = "/api/v1/scheduler";
 /// Names the subscription that a call belongs to.
 pub(crate) const STREAM_ID_HEADER: &str = "mesos-stream-id";
-
-/// Timeout after which one attempt of a call counts as lost.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Delays between attempts while the subscription looks sound; when it breaks, the next attempt
-/// waits for the next subscription instead.
-const RETRY_DELAY_FIRST: Duration = Duration::from_millis(5);
-const RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
-/// Maximum number of retries after "framework is not subscribed" before it is an error; the subscription may just be
-/// changing.
-const NOT_SUBSCRIBED_MAX: u32 = 10;
 
 /// The error text of masters for a removed framework that subscribes again.
 const REMOVED: &str = "Framework has been removed";
@@ -422,105 +410,17 @@ impl Framework {
     /// See [`CallError`].
     pub async fn send(&self, mut call: Call) -> Result<(), CallError> {
         let name = call.r#type().as_str_name();
-        let deadline = Instant::now() + self.call_timeout;
-        let mut states = self.session.watch();
-        let mut backoff = Backoff::new(RETRY_DELAY_FIRST, RETRY_DELAY_MAX);
-        let mut was_sent = false;
-        let mut n_refusals = 0;
-        let unanswered = |was_sent| CallError::Unanswered {
-            call: name,
-            timeout_ms: self.call_timeout.as_millis(),
-            sent: was_sent,
-        };
+        let mut retries = CallRetries::new(self, name);
         loop {
-            let subscription = timeout_at(deadline, wait_for_subscription(&mut states, name))
-                .await
-                .map_err(|_elapsed| unanswered(was_sent))??;
+            let subscription = retries.wait_for_subscription().await?;
             set_framework_id(&mut call, &subscription.framework_id);
-            let response = tokio::select! {
-                biased;
-                response = timeout_at(deadline, self.attempt(&subscription, &call)) => {
-                    let may_have_arrived = true;
-                    response.map_err(|_elapsed| unanswered(may_have_arrived))?
-                }
-                () = wait_for_later_subscription(&mut states, &subscription) => {
-                    Ok(CallReply::TryAgain("the subscription was replaced".to_owned()))
-                }
-            };
-            let retry_reason = match response {
-                Ok(CallReply::Done) => return Ok(()),
-                Ok(CallReply::TryAgain(reason)) => {
-                    was_sent = true;
-                    reason
-                }
-                Ok(CallReply::Refused { status, message }) => {
-                    // The refusal may be due to a subscription that has ended; then the call is retried with the next.
-                    let replaced = !is_connected_with(&states.borrow(), &subscription);
-                    n_refusals += 1;
-                    // Masters respond with 403 to a framework that is not subscribed.
-                    let may_be_subscribing =
-                        status == StatusCode::FORBIDDEN && n_refusals < NOT_SUBSCRIBED_MAX;
-                    if !replaced && !may_be_subscribing {
-                        return Err(CallError::Refused {
-                            call: name,
-                            status,
-                            message,
-                        });
-                    }
-                    message
-                }
-                Err(error) => {
-                    was_sent |= !error.was_not_sent();
-                    error.to_string()
-                }
+            let retry_reason = match retries.attempt(&subscription, &call).await? {
+                AttemptOutcome::Done => return Ok(()),
+                AttemptOutcome::TryAgain(reason) => reason,
             };
             tracing::debug!(call = name, master = %subscription.leader, reason = %retry_reason, "retrying call");
-            // Back off, but retry immediately if the subscription changes.
-            let pause = backoff.next_delay().min(deadline - Instant::now());
-            let replaced = states.wait_for(|state| !is_connected_with(state, &subscription));
-            if tokio::time::timeout(pause, replaced).await.is_ok() {
-                backoff.reset();
-            }
-            if Instant::now() >= deadline {
-                return Err(unanswered(was_sent));
-            }
+            retries.back_off(&subscription).await?;
         }
-    }
-
-    async fn attempt(
-        &self,
-        subscription: &ActiveSubscription,
-        call: &Call,
-    ) -> Result<CallReply, RequestError> {
-        let response = self
-            .http
-            .post(
-                &subscription.leader,
-                SCHEDULER_PATH,
-                &[
-                    ("content-type", self.content_type.media_type()),
-                    ("accept", self.content_type.media_type()),
-                    (STREAM_ID_HEADER, &subscription.stream_id),
-                ],
-                encode(self.content_type, call),
-                ATTEMPT_TIMEOUT,
-            )
-            .await?;
-        let status = response.status;
-        let message = response.text();
-        Ok(
-            if status == StatusCode::ACCEPTED || status == StatusCode::OK {
-                CallReply::Done
-            } else if status.is_redirection()
-                || status.is_server_error()
-                || status == StatusCode::TOO_MANY_REQUESTS
-            {
-                // The master is no longer the leader, has no quorum, does not know the outcome, or a proxy limits the rate.
-                CallReply::TryAgain(format!("{status}: {message}"))
-            } else {
-                CallReply::Refused { status, message }
-            },
-        )
     }
 
     fn roles_or_all(&self, roles: &[String]) -> Vec<String> {
@@ -530,13 +430,6 @@ impl Framework {
             roles.to_vec()
         }
     }
-}
-
-/// Response of a master.
-enum CallReply {
-    Done,
-    TryAgain(String),
-    Refused { status: StatusCode, message: String },
 }
 
 fn empty_call(call_type: Type) -> Call {
@@ -550,42 +443,5 @@ fn set_framework_id(call: &mut Call, id: &FrameworkId) {
     call.framework_id = Some(id.clone());
     if let Some(update) = &mut call.update_framework {
         update.framework_info.id = Some(id.clone());
-    }
-}
-
-fn is_connected_with(state: &SessionState, subscription: &ActiveSubscription) -> bool {
-    matches!(state, SessionState::Connected(current) if current.generation == subscription.generation)
-}
-
-/// Waits for a later subscription. A call is not given up merely because `subscription` ends, since a master closes
-/// the subscription before it responds to a TEARDOWN.
-async fn wait_for_later_subscription(
-    states: &mut watch::Receiver<SessionState>,
-    subscription: &ActiveSubscription,
-) {
-    let is_later = |state: &SessionState| {
-        matches!(state, SessionState::Connected(_)) && !is_connected_with(state, subscription)
-    };
-    // The framework holds the sender, so that waiting cannot fail.
-    let _later = states.wait_for(is_later).await;
-}
-
-async fn wait_for_subscription(
-    states: &mut watch::Receiver<SessionState>,
-    call: &'static str,
-) -> Result<ActiveSubscription, CallError> {
-    let state = states
-        .wait_for(|state| *state != SessionState::Disconnected)
-        .await;
-    match state.as_deref() {
-        Ok(SessionState::Connected(subscription)) => Ok(subscription.clone()),
-        Ok(SessionState::Ended(reason)) => Err(CallError::Over {
-            call,
-            why: reason.clone(),
-        }),
-        Ok(SessionState::Disconnected) | Err(_) => Err(CallError::Over {
-            call,
-            why: "the subscription stopped".to_owned(),
-        }),
     }
 }

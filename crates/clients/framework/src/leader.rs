@@ -172,30 +172,33 @@ async fn query_leader(cluster: ClusterView, http: Http, address: String) -> Opti
         Leader::from_status(&address, status)?
     } else {
         let result = probe.result.as_ref().map(|response| response.status);
-        let is_denied = match Denial::of(&probe.result) {
+        let has_no_status_route = matches!(result, Ok(StatusCode::NOT_FOUND));
+        match Denial::of(&probe.result) {
             Some(denial @ (Denial::NeedsTls | Denial::Tls(_))) => {
                 return Some(LeaderHint::TlsMismatch(TlsMismatch { address, denial }));
             }
-            Some(_) => true,
-            None => false,
-        };
-        if !is_denied && !matches!(result, Ok(StatusCode::NOT_FOUND)) {
-            tracing::debug!(%address, ?result, "master returned no status");
-            return None;
-        }
-        // A Mesos master has no status route, and a framework may not be allowed to read it. The redirect works in both cases.
-        let response = http
-            .get(&address, "/master/redirect", ANSWER_TIMEOUT)
-            .await
-            .ok()?;
-        Leader {
-            address: redirected_to(&response.headers)?,
-            ..Leader::default()
+            None if !has_no_status_route => {
+                tracing::debug!(%address, ?result, "master returned no status");
+                return None;
+            }
+            _ => leader_by_redirect(&http, &address).await?,
         }
     };
     Some(if leader.address == address {
         LeaderHint::FromLeader(leader)
     } else {
         LeaderHint::FromOther(leader)
+    })
+}
+
+/// A Mesos master has no status route, and a framework may not be allowed to read it. The redirect works in both cases.
+async fn leader_by_redirect(http: &Http, address: &str) -> Option<Leader> {
+    let response = http
+        .get(address, "/master/redirect", ANSWER_TIMEOUT)
+        .await
+        .ok()?;
+    Some(Leader {
+        address: redirected_to(&response.headers)?,
+        ..Leader::default()
     })
 }

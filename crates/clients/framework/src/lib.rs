@@ -71,6 +71,7 @@ mod event;
 mod executors;
 mod leader;
 mod resources;
+mod retries;
 mod scheduler;
 mod session;
 mod status;

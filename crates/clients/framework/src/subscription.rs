@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::StatusCode;
+use http::{Response, StatusCode};
+use hyper::body::Incoming;
 use regency_wire::v1::FrameworkId;
 use regency_wire::v1::scheduler::call::{Subscribe, Type};
 use regency_wire::v1::scheduler::{Call, event};
@@ -32,6 +33,7 @@ const HEARTBEAT_INTERVAL_SECONDS_MAX: f64 = 3_600.0;
 /// After this many intervals without an event, a stream is considered dead.
 const HEARTBEATS_MISSED_MAX: f64 = 3.0;
 
+/// The background task that keeps one framework subscribed.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     pub(crate) content_type: ContentType,
@@ -53,6 +55,26 @@ struct OpenedStream {
     stream_id: String,
 }
 
+impl OpenedStream {
+    fn new(
+        leader: Leader,
+        response: Response<Incoming>,
+        content_type: ContentType,
+    ) -> Result<Self, SubscribeError> {
+        let header = response.headers().get(STREAM_ID_HEADER);
+        let stream_id = header.and_then(|value| value.to_str().ok());
+        let Some(stream_id) = stream_id.map(str::to_owned) else {
+            let reason = format!("no Mesos-Stream-Id from {}", leader.address);
+            return Err(SubscribeError::Retryable(reason));
+        };
+        Ok(Self {
+            leader,
+            stream: EventStream::new(response.into_body(), content_type),
+            stream_id,
+        })
+    }
+}
+
 /// The reason why a SUBSCRIBE returned no stream.
 enum SubscribeError {
     /// Worth another attempt, perhaps elsewhere.
@@ -68,17 +90,23 @@ enum StreamEnd {
     Refused(String),
 }
 
+/// The reason why the framework does not subscribe again.
+enum StopReason {
+    Refused(String),
+    EventsDropped,
+}
+
 impl Subscription {
     /// Runs until the framework is removed or refused, or its events are no longer read.
     pub(crate) async fn run(mut self) {
         let events = self.events.clone();
         let session = Arc::clone(&self.session);
-        let refusal = tokio::select! {
-            () = events.closed() => None,
+        let stop = tokio::select! {
+            () = events.closed() => StopReason::EventsDropped,
             () = session.wait_for_end() => return,
-            refusal = self.subscribe_loop() => refusal,
+            stop = self.subscribe_loop() => stop,
         };
-        let Some(reason) = refusal else {
+        let StopReason::Refused(reason) = stop else {
             return session.end("events receiver was dropped");
         };
         session.end(reason.clone());
@@ -86,44 +114,23 @@ impl Subscription {
         let _closed = events.send(Event::Refused(reason)).await;
     }
 
-    /// Returns the master's reason for a refusal, or nothing if the events are no longer read.
-    async fn subscribe_loop(&mut self) -> Option<String> {
+    async fn subscribe_loop(&mut self) -> StopReason {
         let mut successor = None;
         loop {
-            // A TLS mismatch with the masters is fatal only before the first subscription. Later the framework has
-            // tasks to lose, so it does not give up.
-            let retries_tls_mismatch = self.generation > 0;
-            // A deposed leader may still claim to lead, so its successor is tried before all masters are
-            // asked.
-            let leader = match successor.take() {
-                Some(leader) => leader,
-                None => match self.leader_finder.find(retries_tls_mismatch).await {
-                    Ok(leader) => leader,
-                    Err(mismatch) => return Some(mismatch.to_string()),
-                },
-            };
-            let opened = self.open_stream(leader.clone()).await;
-            let OpenedStream {
-                leader,
-                stream,
-                stream_id,
-            } = match opened {
+            let opened = match self.open_stream_with_retries(successor.take()).await {
                 Ok(opened) => opened,
-                Err(SubscribeError::Refused(reason)) => return Some(reason),
-                Err(SubscribeError::Retryable(reason)) => {
-                    tracing::debug!(master = %leader.address, %reason, "not subscribed yet");
-                    self.leader_finder.record_failure(&leader.address);
-                    self.leader_finder.pause().await;
-                    continue;
-                }
+                Err(stop) => return stop,
             };
-            let end = self.deliver_events(&leader, stream, stream_id).await;
+            let leader = opened.leader;
+            let end = self
+                .deliver_events(&leader, opened.stream, opened.stream_id)
+                .await;
             // The session has an id only while it is connected, that is, if this stream delivered SUBSCRIBED.
             let was_subscribed = self.session.framework_id().is_some();
             self.session.set_disconnected();
             self.leader_finder.record_failure(&leader.address);
             let cause = match end {
-                StreamEnd::Refused(reason) => return Some(reason),
+                StreamEnd::Refused(reason) => return StopReason::Refused(reason),
                 StreamEnd::Broken(cause) => cause,
                 StreamEnd::Deposed { new_leader } => {
                     let leader = new_leader.address.clone();
@@ -135,9 +142,38 @@ impl Subscription {
             if !was_subscribed {
                 self.leader_finder.pause().await;
             } else if self.events.send(Event::Disconnected(cause)).await.is_err() {
-                return None;
+                return StopReason::EventsDropped;
             }
         }
+    }
+
+    /// A deposed leader may still claim to lead, so its `successor` is tried before all masters are asked.
+    async fn open_stream_with_retries(
+        &mut self,
+        mut successor: Option<Leader>,
+    ) -> Result<OpenedStream, StopReason> {
+        loop {
+            let leader = match successor.take() {
+                Some(leader) => leader,
+                None => self.find_leader().await?,
+            };
+            let reason = match self.open_stream(leader.clone()).await {
+                Ok(opened) => return Ok(opened),
+                Err(SubscribeError::Refused(reason)) => return Err(StopReason::Refused(reason)),
+                Err(SubscribeError::Retryable(reason)) => reason,
+            };
+            tracing::debug!(master = %leader.address, %reason, "not subscribed yet");
+            self.leader_finder.record_failure(&leader.address);
+            self.leader_finder.pause().await;
+        }
+    }
+
+    async fn find_leader(&mut self) -> Result<Leader, StopReason> {
+        // A TLS mismatch with the masters is fatal only before the first subscription. Later the framework has
+        // tasks to lose, so it does not give up.
+        let retries_tls_mismatch = self.generation > 0;
+        let leader = self.leader_finder.find(retries_tls_mismatch).await;
+        leader.map_err(|mismatch| StopReason::Refused(mismatch.to_string()))
     }
 
     /// Sends SUBSCRIBE, following redirects. If a newer leader appears before the response, it is sent there instead.
@@ -165,30 +201,15 @@ impl Subscription {
                 }
             };
             match response.status() {
-                StatusCode::OK => {
-                    let stream_id = response.headers().get(STREAM_ID_HEADER);
-                    let stream_id = stream_id.and_then(|value| value.to_str().ok());
-                    let Some(stream_id) = stream_id.map(str::to_owned) else {
-                        let reason = format!("no Mesos-Stream-Id from {}", leader.address);
+                StatusCode::OK => return OpenedStream::new(leader, response, content_type),
+                StatusCode::TEMPORARY_REDIRECT => {
+                    let Some(target) = redirected_to(response.headers()) else {
+                        let reason = format!("redirect without location from {address}");
                         return Err(SubscribeError::Retryable(reason));
                     };
-                    let stream = EventStream::new(response.into_body(), content_type);
-                    return Ok(OpenedStream {
-                        leader,
-                        stream,
-                        stream_id,
-                    });
+                    leader.address = target;
+                    leader.node = None;
                 }
-                StatusCode::TEMPORARY_REDIRECT => match redirected_to(response.headers()) {
-                    Some(address) => {
-                        leader.address = address;
-                        leader.node = None;
-                    }
-                    None => {
-                        let reason = format!("redirect without location from {}", leader.address);
-                        return Err(SubscribeError::Retryable(reason));
-                    }
-                },
                 status => {
                     let whole_response = read_whole(&leader.address, response);
                     let text = whole_response.await.map_err(retryable)?.text();
@@ -227,22 +248,21 @@ impl Subscription {
         let mut silence_max = SUBSCRIBE_TIMEOUT;
         loop {
             let record = tokio::select! {
-                record = timeout(silence_max, stream.next()) => record,
+                record = timeout(silence_max, stream.next()) => record.unwrap_or(Err(Break::Silent)),
                 new_leader = &mut newer => return StreamEnd::Deposed { new_leader },
             };
             let event = match record {
-                Err(_elapsed) => return StreamEnd::Broken(Break::Silent),
-                Ok(Err(cause)) => return StreamEnd::Broken(cause),
-                Ok(Ok(StreamRecord::Heartbeat)) => continue,
-                Ok(Ok(StreamRecord::Unknown(number))) => {
+                Err(cause) => return StreamEnd::Broken(cause),
+                Ok(StreamRecord::Heartbeat) => continue,
+                Ok(StreamRecord::Unknown(number)) => {
                     tracing::debug!(number, "skipping an event of an unknown type");
                     continue;
                 }
-                Ok(Ok(StreamRecord::Event(Event::Refused(reason)))) => {
+                Ok(StreamRecord::Event(Event::Refused(reason))) => {
                     return StreamEnd::Refused(reason);
                 }
-                Ok(Ok(StreamRecord::Event(event))) => event,
-                Ok(Ok(StreamRecord::Subscribed(subscribed))) => {
+                Ok(StreamRecord::Event(event)) => event,
+                Ok(StreamRecord::Subscribed(subscribed)) => {
                     silence_max = silence_timeout(&subscribed);
                     self.on_subscribed(leader, stream_id.clone(), subscribed)
                 }

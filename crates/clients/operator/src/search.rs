@@ -50,24 +50,17 @@ impl MasterSearch<'_> {
     /// Returns the preferred master, which responded last, or else the first remaining one that responds. If none
     /// responds, it records the reason in `failure` and clears the client's preference.
     async fn find(&mut self) -> Option<String> {
-        let cluster = &self.client.cluster;
         let is_first_attempt = self.is_first_attempt;
         self.is_first_attempt = false;
-        if is_first_attempt && let Some(master) = self.client.preferred() {
-            // A read is safe to send without a check. Before a write, a ping must show that the master is not frozen.
-            if self.kind == RequestKind::Read
-                || timeout(HEDGE_DELAY, cluster.ping(&master)).await == Ok(true)
-            {
-                return Some(master);
-            }
-            // The preferred master did not answer the ping, so it moves to the end (`true` sorts after `false`).
-            self.remaining.sort_by_key(|address| *address == master);
+        if is_first_attempt && let Some(master) = self.usable_preferred_master().await {
+            return Some(master);
         }
         let limit = if is_first_attempt {
             ATTEMPT_TIMEOUT
         } else {
             self.further_masters_timeout
         };
+        let cluster = &self.client.cluster;
         let probe = cluster.first_response(&self.remaining, limit).await;
         match probe {
             Some(probe) if probe.has_response() => return Some(probe.address),
@@ -77,6 +70,19 @@ impl MasterSearch<'_> {
         }
         // No master served the request, so the next round asks all of them.
         self.client.set_preferred(None);
+        None
+    }
+
+    /// A read is safe to send without a check. Before a write, a ping must show that the master is not frozen.
+    async fn usable_preferred_master(&mut self) -> Option<String> {
+        let master = self.client.preferred()?;
+        if self.kind == RequestKind::Read
+            || timeout(HEDGE_DELAY, self.client.cluster.ping(&master)).await == Ok(true)
+        {
+            return Some(master);
+        }
+        // The silent master moves to the end (`true` sorts after `false`).
+        self.remaining.sort_by_key(|address| *address == master);
         None
     }
 }
