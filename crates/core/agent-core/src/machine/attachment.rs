@@ -152,40 +152,20 @@ fn complete_handshake(
     adoption: Option<Adoption>,
     cx: &mut Cx<'_>,
 ) {
-    let Fence { cluster, term, .. } = attachment.fence;
-    let durable = &core.durable;
-    let former_cluster = durable.cluster.filter(|own_id| *own_id != cluster);
-    if let Some(former_cluster) = former_cluster {
+    let fence = attachment.fence;
+    let cluster = fence.cluster;
+    if let Some(former_cluster) = core.durable.cluster.filter(|own_id| *own_id != cluster) {
         let Some(adoption) = adoption.filter(|adoption| adoption.former == former_cluster) else {
             let reason =
                 format!("the master belongs to cluster {cluster}, this agent to another one");
             return core.disconnect(reason, cx);
         };
-        join_adopting_cluster(
-            core,
-            attachment.fence,
-            agent_id.clone(),
-            adoption.command_seq,
-            cx,
-        );
+        join_adopting_cluster(core, fence, agent_id.clone(), adoption.command_seq, cx);
     }
-    let durable = &core.durable;
-    if term < durable.highest_term {
-        let reason = format!(
-            "the master leads term {term}, lower than {}",
-            durable.highest_term
-        );
+    if let Err(reason) = check_term_and_agent_id(core, fence, &agent_id) {
         return core.disconnect(reason, cx);
     }
-    if durable
-        .agent_id
-        .as_ref()
-        .is_some_and(|own_id| *own_id != agent_id)
-    {
-        let reason = format!("the master takes this agent for {agent_id}");
-        return core.disconnect(reason, cx);
-    }
-    checkpoint_term(core, attachment.fence, agent_id, cx);
+    checkpoint_term(core, fence, agent_id, cx);
     // In a new attachment, this is the last report that the masters have applied.
     let applied_seq = attachment.sent_report_seq;
     core.connection = Connection::Attached(attachment);
@@ -194,6 +174,26 @@ fn complete_handshake(
     } else {
         executors::forget_committed_exits(core, applied_seq, cx);
     }
+}
+
+/// The error is the reason to disconnect.
+fn check_term_and_agent_id(core: &Core, fence: Fence, agent_id: &AgentId) -> Result<(), String> {
+    let term = fence.term;
+    let durable = &core.durable;
+    if term < durable.highest_term {
+        return Err(format!(
+            "the master leads term {term}, lower than {}",
+            durable.highest_term
+        ));
+    }
+    if durable
+        .agent_id
+        .as_ref()
+        .is_some_and(|own_id| own_id != agent_id)
+    {
+        return Err(format!("the master takes this agent for {agent_id}"));
+    }
+    Ok(())
 }
 
 /// Checkpoints the move to the cluster that continues the agent's own, before the agent acts for that cluster.

@@ -64,7 +64,7 @@ impl Attachment {
         self.last_contact_ms.saturating_add(self.ping_timeout.0)
     }
 
-    /// The greatest accepted age of the leader's last acknowledgement by a quorum.
+    /// The greatest accepted age of the leader's proof: 10 s with a ping every 5 s, but 1 s with one every 100 ms.
     pub(super) fn quorum_ack_age_max(&self) -> DurationMs {
         let span = DurationMs(self.ping_interval.0.saturating_mul(PROOF_INTERVALS_MAX));
         span.max(PROOF_AGE_MIN)
