@@ -13,13 +13,14 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use regency_types::TaskState;
 
 use super::input::Input;
 use super::reports;
 use super::state::Core;
 use crate::durable::{DurableState, Record, Task, TaskPhase};
-use crate::executor::ExecutorEvent;
+use crate::executor::{ExecutorEvent, InstanceId};
 use crate::exit::Exit;
 use crate::launch::LaunchId;
 use crate::message::{AgentMessage, Report};
@@ -222,28 +223,32 @@ impl CheckpointOutage {
             .iter()
             .filter(|(_, task)| !task.is_framework_gone)
             .filter_map(|(id, task)| self.restricted_report(core, id, task));
+        let resync = AgentMessage::Resync {
+            report_seq: self.written.report_seq,
+            command_seq: self.written.command_seq,
+            tasks: tasks.collect(),
+            executors: self.executors_in_resync(durable),
+            inventory: false,
+        };
+        Some(Action::Send(stream, resync))
+    }
+
+    /// Leaving an executor out of the resync informs the masters that it has ended, and they must learn of the ends
+    /// of its tasks first. So an executor whose end is not in the checkpoint stays listed while it has tasks.
+    fn executors_in_resync(&self, durable: &DurableState) -> Vec<(InstanceId, Bytes)> {
         let executors_with_tasks: BTreeSet<_> = durable
             .tasks
             .values()
             .filter_map(|task| task.launch.executor.as_ref())
             .collect();
-        // Leaving an executor out of the resync informs the masters that it has ended, and they must learn of the ends
-        // of its tasks first. So an executor whose end is not in the checkpoint stays listed while it has tasks.
         let executors = durable.executors.iter().filter(|(id, executor)| {
             let is_end_unwritten = executor.report_seq > self.written.report_seq;
             let is_end_withheld = is_end_unwritten && executors_with_tasks.contains(id);
             let counts_as_running = !executor.is_ended() || is_end_withheld;
             counts_as_running && !executor.is_framework_gone
         });
-        let resync = AgentMessage::Resync {
-            report_seq: self.written.report_seq,
-            command_seq: self.written.command_seq,
-            tasks: tasks.collect(),
-            executors: executors
-                .map(|(id, executor)| (id.clone(), executor.info.clone()))
-                .collect(),
-            inventory: false,
-        };
-        Some(Action::Send(stream, resync))
+        executors
+            .map(|(id, executor)| (id.clone(), executor.info.clone()))
+            .collect()
     }
 }

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use regency_types::BATCH_BYTES_MAX;
 
+use super::connection::ReportsInFlight;
 use super::state::Core;
 use crate::executor::ExecutorPhase;
 use crate::launch::LaunchId;
@@ -80,55 +81,26 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
     let stream = attached.stream;
     let mut batcher = ReportBatcher {
         command_seq: core.durable.command_seq,
+        in_flight: attached.in_flight,
         ..ReportBatcher::default()
     };
-    let mut in_flight = attached.in_flight;
-    // All reports up to the newest will count as sent, unless flow control ends the loop early and lowers this number.
-    let mut sent_up_to_seq = core.durable.report_seq;
-    // `core.reports` holds the id of each task and ended executor under the number of its newest report.
-    for (report_seq, id) in core
-        .reports
-        .range(attached.sent_report_seq.saturating_add(1)..)
-    {
-        if in_flight.is_full() {
-            sent_up_to_seq = in_flight.last_report_seq;
-            break;
-        }
-        if let Some(exit) = executor_exit(core, id, *report_seq) {
-            batcher.push_exit(exit);
-            in_flight.messages += 1;
-            in_flight.last_report_seq = *report_seq;
-            continue;
-        }
-        // A task whose updates are all acknowledged has nothing to report.
-        let report = task_report(core, id, *report_seq);
-        let Some(report) = report.filter(|report| report.oldest_unacknowledged_update.is_some())
-        else {
-            continue;
-        };
-        let report_bytes = report.bytes();
-        let starts_message = batcher.push_report(report, report_bytes);
-        if starts_message {
-            in_flight.messages += 1;
-        }
-        in_flight.bytes += report_bytes;
-        in_flight.last_report_seq = *report_seq;
-    }
+    let sent_up_to_seq = batcher.push_all_after(core, attached.sent_report_seq);
     batcher.close_batch();
     if let Some(attached) = core.connection.attached_mut() {
         attached.sent_report_seq = attached.sent_report_seq.max(sent_up_to_seq);
-        attached.in_flight = in_flight;
+        attached.in_flight = batcher.in_flight;
     }
     for message in batcher.messages {
         cx.act(Action::Send(stream, message));
     }
 }
 
-/// Packs consecutive reports into messages of limited size.
+/// Packs consecutive reports into messages of limited size, and counts them as in flight.
 #[derive(Default)]
 struct ReportBatcher {
     /// The number of the last command that the agent has checkpointed, which each message confirms.
     command_seq: u64,
+    in_flight: ReportsInFlight,
     messages: Vec<AgentMessage>,
     /// The reports for the next message.
     batch: Vec<Report>,
@@ -136,20 +108,44 @@ struct ReportBatcher {
 }
 
 impl ReportBatcher {
-    /// Returns whether the report starts a new message.
-    fn push_report(&mut self, report: Report, bytes: usize) -> bool {
+    /// Adds the reports and exits after `sent_seq`, until too much is in flight. Returns the number up to which
+    /// nothing is left to send.
+    fn push_all_after(&mut self, core: &Core, sent_seq: u64) -> u64 {
+        for (&report_seq, id) in core.reports.range(sent_seq.saturating_add(1)..) {
+            if self.in_flight.is_full() {
+                return self.in_flight.last_report_seq;
+            }
+            if let Some(exit) = executor_exit(core, id, report_seq) {
+                self.push_exit(exit, report_seq);
+            } else if let Some(report) = task_report(core, id, report_seq)
+                && report.oldest_unacknowledged_update.is_some()
+            {
+                self.push_report(report);
+            }
+        }
+        core.durable.report_seq
+    }
+
+    fn push_report(&mut self, report: Report) {
+        let bytes = report.bytes();
         if self.batch.len() == REPORTS_PER_MESSAGE_MAX || self.batch_bytes + bytes > BATCH_BYTES_MAX
         {
             self.close_batch();
         }
+        if self.batch.is_empty() {
+            self.in_flight.messages += 1;
+        }
+        self.in_flight.bytes += bytes;
+        self.in_flight.last_report_seq = report.report_seq;
         self.batch_bytes += bytes;
         self.batch.push(report);
-        self.batch.len() == 1
     }
 
     /// The reports before an exit are sent first: the masters skip a lower number after a higher one.
-    fn push_exit(&mut self, exit: AgentMessage) {
+    fn push_exit(&mut self, exit: AgentMessage, report_seq: u64) {
         self.close_batch();
+        self.in_flight.messages += 1;
+        self.in_flight.last_report_seq = report_seq;
         self.messages.push(exit);
     }
 

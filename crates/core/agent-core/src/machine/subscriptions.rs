@@ -169,58 +169,62 @@ pub(super) fn on_unsubscribed(core: &mut Core, id: &InstanceId) {
     core.subscribed_executors.remove(id);
 }
 
-/// Appends an executor's update to the task's stream, once, and acknowledges to the executor that it is durable. No
-/// update is appended after a terminal one.
+/// Stores an executor's update and acknowledges that it is durable. An update that is dropped is acknowledged too.
 pub(super) fn on_status_update(
     core: &mut Core,
     instance: &InstanceId,
     update: ExecutorUpdate,
     cx: &mut Cx<'_>,
 ) {
-    let newest = core.durable.task_in(instance, &update.task);
-    // An update that is dropped here is still acknowledged below.
-    let target = newest.filter(|(_, task)| {
-        !task.is_framework_gone
-            && task.phase != TaskPhase::Ended
-            && !task.seen_executor_updates.contains(&update.uuid)
-    });
-    if let Some((id, task)) = target {
-        let id = id.clone();
-        let task_seq = task.n_updates + 1;
-        // A task that is killed by a drain is reported with the state and reason of the drain.
-        let status_override = task
-            .cause_of_kill()
-            .and_then(|cause| cause.status_override(update.state));
-        let (state, reason) = match status_override {
-            Some((state, reason)) => (state, Some(reason)),
-            None => (update.state, None),
-        };
-        let stored_update = Update {
-            uuid: update.uuid,
-            task_seq,
-            state,
-            source: Source::Executor,
-            reason,
-            message: None,
-            healthy: update.healthy,
-            check_status: None,
-            limitation: Bytes::new(),
-            timestamp: cx.wall,
-            status: update.status,
-        };
-        // `task_seq` numbers the updates of this task, and `report_seq` those that the agent sends to the masters.
-        let report_seq = core.assign_report_seq(&id);
-        core.record(
-            Record::Updated {
-                id,
-                update: stored_update,
-                report_seq,
-            },
-            cx,
-        );
-    }
-    let acknowledgement = ExecutorEvent::Acknowledged(update.task, update.uuid);
+    let acknowledgement = ExecutorEvent::Acknowledged(update.task.clone(), update.uuid);
+    append_update(core, instance, update, cx);
     send_to_executor(instance, acknowledgement, cx);
+}
+
+/// Appends an executor's update to the task's stream, once. No update is appended after a terminal one.
+fn append_update(core: &mut Core, instance: &InstanceId, update: ExecutorUpdate, cx: &mut Cx<'_>) {
+    let Some((id, task)) = core.durable.task_in(instance, &update.task) else {
+        return;
+    };
+    if task.is_framework_gone
+        || task.phase == TaskPhase::Ended
+        || task.seen_executor_updates.contains(&update.uuid)
+    {
+        return;
+    }
+    let id = id.clone();
+    let task_seq = task.n_updates + 1;
+    // A task that is killed by a drain is reported with the state and reason of the drain.
+    let status_override = task
+        .cause_of_kill()
+        .and_then(|cause| cause.status_override(update.state));
+    let (state, reason) = match status_override {
+        Some((state, reason)) => (state, Some(reason)),
+        None => (update.state, None),
+    };
+    let stored_update = Update {
+        uuid: update.uuid,
+        task_seq,
+        state,
+        source: Source::Executor,
+        reason,
+        message: None,
+        healthy: update.healthy,
+        check_status: None,
+        limitation: Bytes::new(),
+        timestamp: cx.wall,
+        status: update.status,
+    };
+    // `task_seq` numbers the updates of this task, and `report_seq` those that the agent sends to the masters.
+    let report_seq = core.assign_report_seq(&id);
+    core.record(
+        Record::Updated {
+            id,
+            update: stored_update,
+            report_seq,
+        },
+        cx,
+    );
 }
 
 /// Forwards a framework's message to its executor, or drops it if that is not subscribed.

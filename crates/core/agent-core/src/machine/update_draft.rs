@@ -151,36 +151,38 @@ pub(super) fn for_exit(exit: Exit, kill_cause: Option<KillCause>) -> UpdateDraft
         Exit::NotStarted => {
             UpdateDraft::from_agent(TaskState::Dropped, Reason::AgentRestarted, exit.message())
         }
-        // The exit status is unknown.
-        Exit::Lost => UpdateDraft::from_agent(
-            if kill_cause.is_some_and(|cause| cause != KillCause::TooLong) {
-                TaskState::Killed
-            } else {
-                TaskState::Failed
-            },
-            Reason::ExecutorTerminated,
-            exit.message(),
-        ),
+        Exit::Lost => for_unknown_exit_status(kill_cause),
         Exit::Exited(_) | Exit::Signaled(_) | Exit::Container(_) => {
-            let (state, reason) = match kill_cause {
-                Some(KillCause::TooLong) => {
-                    (TaskState::Failed, Some(Reason::MaxCompletionTimeReached))
-                }
-                Some(_) => (TaskState::Killed, None),
-                None if exit.is_success() => (TaskState::Finished, None),
-                None => (TaskState::Failed, None),
-            };
-            UpdateDraft {
-                reason,
-                message: Some(exit.message()),
-                healthy: if kill_cause == Some(KillCause::Unhealthy) {
-                    Some(false)
-                } else {
-                    None
-                },
-                ..UpdateDraft::from_executor(state)
-            }
+            for_exit_status(exit, kill_cause)
         }
+    }
+}
+
+fn for_unknown_exit_status(kill_cause: Option<KillCause>) -> UpdateDraft {
+    let state = match kill_cause {
+        None | Some(KillCause::TooLong) => TaskState::Failed,
+        Some(_) => TaskState::Killed,
+    };
+    UpdateDraft::from_agent(state, Reason::ExecutorTerminated, Exit::Lost.message())
+}
+
+fn for_exit_status(exit: Exit, kill_cause: Option<KillCause>) -> UpdateDraft {
+    let draft = |state| UpdateDraft {
+        message: Some(exit.message()),
+        ..UpdateDraft::from_executor(state)
+    };
+    match kill_cause {
+        Some(KillCause::TooLong) => UpdateDraft {
+            reason: Some(Reason::MaxCompletionTimeReached),
+            ..draft(TaskState::Failed)
+        },
+        Some(KillCause::Unhealthy) => UpdateDraft {
+            healthy: Some(false),
+            ..draft(TaskState::Killed)
+        },
+        Some(_) => draft(TaskState::Killed),
+        None if exit.is_success() => draft(TaskState::Finished),
+        None => draft(TaskState::Failed),
     }
 }
 
