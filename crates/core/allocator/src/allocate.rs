@@ -15,7 +15,8 @@ use regency_resources::{Quantities, Resources, role};
 use regency_types::FrameworkId;
 
 use crate::amounts::{Amounts, ScalarNames};
-use crate::filters::{self, AgentTraits, DeclineFilterIndex};
+use crate::decline_filters::DeclineFilterIndex;
+use crate::filters::{self, AgentTraits};
 use crate::quota::{MinimumOfferSize, Quotas};
 use crate::remainder::Remainder;
 use crate::shuffle::Shuffler;

@@ -15,6 +15,7 @@ pub mod view;
 
 mod allocate;
 mod amounts;
+mod decline_filters;
 mod filters;
 mod quota;
 mod remainder;

@@ -22,7 +22,7 @@ use regency_resources::{Milli, Resource, Resources, Value, role};
 
 use crate::amounts::{Amounts, ScalarNames};
 use crate::tree::Tree;
-use crate::view::ClusterView;
+use crate::view::{ClusterView, RoleView};
 
 /// The amount that may be taken of each scalar, by the index of its name; unlimited when `None`.
 type Budget = Vec<Option<i64>>;
@@ -45,6 +45,16 @@ struct QuotaLink {
     index: usize,
     /// Whether the quota is set on the role itself, and not on its top-level ancestor.
     is_own: bool,
+}
+
+impl QuotaLink {
+    fn find(role_name: &str, quota_indexes: &BTreeMap<&str, usize>) -> Option<Self> {
+        let top = role::top(role_name);
+        Some(Self {
+            index: *quota_indexes.get(top)?,
+            is_own: top == role_name,
+        })
+    }
 }
 
 /// Quotas and headroom during a run.
@@ -70,29 +80,12 @@ impl Quotas {
             if !has_quota || role::parent(&role.role).is_some() {
                 continue;
             }
-            let n_scalars = names.zero().iter().count();
-            let mut limits = vec![None; n_scalars];
-            for (name, limit) in &role.limits {
-                if let Some(number) = names.number(name) {
-                    limits[number] = Some(limit.0);
-                }
-            }
             quota_indexes.insert(role.role.as_str(), quotas.len());
-            quotas.push(Quota {
-                guarantees: names.amounts_from_quantities(&role.guarantees),
-                limits,
-                consumed: names.zero(),
-            });
+            quotas.push(Quota::new(role, names));
         }
         let link_by_role: Vec<Option<QuotaLink>> = roles
             .iter()
-            .map(|name| {
-                let top = role::top(name);
-                quota_indexes.get(top).map(|&index| QuotaLink {
-                    index,
-                    is_own: top == *name,
-                })
-            })
+            .map(|name| QuotaLink::find(name, &quota_indexes))
             .collect();
         let mut result = Self {
             roles_with_quota: (0..link_by_role.len())
@@ -237,18 +230,11 @@ impl Quotas {
             return true;
         }
         let quota = self.covering_quota(role);
-        let enough = |(number, amount): &(usize, i64)| {
-            let fits_headroom = self
-                .surplus_of(*number, quota)
-                .is_none_or(|surplus| surplus >= *amount);
-            let fits_limit = quota.is_none_or(|quota| {
-                quota.limits[*number].is_none_or(|limit| {
-                    limit.saturating_sub(quota.consumed.get(*number)) >= *amount
-                })
-            });
-            fits_headroom
-                && fits_limit
-                && available.is_none_or(|available| available.get(*number) >= *amount)
+        let enough = |&(number, amount): &(usize, i64)| {
+            let fits_within = |bound: Option<i64>| bound.is_none_or(|bound| amount <= bound);
+            fits_within(self.surplus_of(number, quota))
+                && fits_within(quota.and_then(|quota| quota.left_below_limit(number)))
+                && fits_within(available.map(|available| available.get(number)))
         };
         minimum.iter().any(|set| set.iter().all(enough))
     }
@@ -310,6 +296,27 @@ impl Quotas {
 }
 
 impl Quota {
+    fn new(role: &RoleView, names: &ScalarNames<'_>) -> Self {
+        let n_scalars = names.zero().iter().count();
+        let mut limits = vec![None; n_scalars];
+        for (name, limit) in &role.limits {
+            if let Some(number) = names.number(name) {
+                limits[number] = Some(limit.0);
+            }
+        }
+        Self {
+            guarantees: names.amounts_from_quantities(&role.guarantees),
+            limits,
+            consumed: names.zero(),
+        }
+    }
+
+    /// The amount of a scalar that is left below its limit; `None` if it has no limit.
+    fn left_below_limit(&self, number: usize) -> Option<i64> {
+        let limit = self.limits[number]?;
+        Some(limit.saturating_sub(self.consumed.get(number)))
+    }
+
     fn unmet_guarantee_of(&self, number: usize) -> i64 {
         self.guarantees
             .get(number)
@@ -341,8 +348,7 @@ fn narrow_to_limits(budget: &mut Budget, limits: &Budget, consumed: &Amounts) {
     }
 }
 
-/// Returns as much of the scalars as the budget allows, and deducts it from the budget. An
-/// indivisible disk is taken whole or not at all.
+/// Returns as much of the scalars as the budget allows, and deducts it from the budget.
 fn take_within_budget(
     scalars: &Resources,
     names: &ScalarNames<'_>,
@@ -359,19 +365,25 @@ fn take_within_budget(
             let Some(left) = left else {
                 return Some(entry.clone());
             };
-            let mut taken = entry.clone();
-            if entry.key.is_indivisible() {
-                let fitting = u32::try_from(*left / amount.0.max(1)).unwrap_or(u32::MAX);
-                taken.copies = entry.copies.min(fitting);
-                *left -= amount.0 * i64::from(taken.copies);
-            } else {
-                let part = amount.0.min(*left);
-                taken.value = Value::Scalar(Milli(part));
-                *left -= part;
-            }
-            Some(taken)
+            Some(take_up_to(entry, amount, left))
         })
         .collect()
+}
+
+/// Shrinks an entry of size `amount` to at most `left`, and deducts the result from `left`. An indivisible disk is
+/// taken whole or not at all.
+fn take_up_to(entry: &Resource, amount: Milli, left: &mut i64) -> Resource {
+    let mut taken = entry.clone();
+    if entry.key.is_indivisible() {
+        let fitting = u32::try_from(*left / amount.0.max(1)).unwrap_or(u32::MAX);
+        taken.copies = entry.copies.min(fitting);
+        *left -= amount.0 * i64::from(taken.copies);
+    } else {
+        let part = amount.0.min(*left);
+        taken.value = Value::Scalar(Milli(part));
+        *left -= part;
+    }
+    taken
 }
 
 #[cfg(test)]
