@@ -129,8 +129,20 @@ fn pod_to_app(pod: &mut Node) -> Result<Node, PodError> {
     remove_if_default(pod, "scaling.kind", &json!("fixed"));
     remove_if_default(pod, "networks.0.mode", &json!("host"));
     set_field(&mut app, "constraints", take_constraints(pod), NO_LINE);
+    move_containers(elements_at(pod, "containers"), &mut app)?;
 
-    let containers = elements_at(pod, "containers");
+    // Everything that an app can express has been moved out, so any remaining value cannot be translated.
+    match path_of_first_value(pod) {
+        Some(path) => Err(PodError {
+            remedy: "write it as an app with sidecars",
+            path: path.trim_end_matches('.').to_owned(),
+        }),
+        None => Ok(app),
+    }
+}
+
+/// Moves the first container to the app itself, and the others to its sidecars.
+fn move_containers(containers: &mut [Node], app: &mut Node) -> Result<(), PodError> {
     let first_is_server = containers.first_mut().is_some_and(|first| {
         first.get("healthCheck").is_some() || !elements_at(first, "endpoints").is_empty()
     });
@@ -145,31 +157,18 @@ fn pod_to_app(pod: &mut Node) -> Result<Node, PodError> {
             remedy: "the first becomes the main task, and needs an endpoint or a health check to show that; reorder them, or write it as an app with sidecars",
         });
     };
-    move_main_fields(main, others, &mut app);
+    move_main_fields(main, others, app);
     if let Some(check) = node_at(main, "healthCheck").and_then(|it| take_health_check(it, &ports)) {
-        set_field(&mut app, "healthChecks", Node::List(vec![check]), NO_LINE);
+        set_field(app, "healthChecks", Node::List(vec![check]), NO_LINE);
     }
-    move_command_and_resources(main, &mut app, &port_exports);
+    move_command_and_resources(main, app, &port_exports);
     take_field(main, "name");
     let sidecars = others
         .iter_mut()
         .map(|container| translate_sidecar(container, &port_exports));
-    set_field(
-        &mut app,
-        "sidecars",
-        Node::List(sidecars.collect()),
-        NO_LINE,
-    );
-    set_field(&mut app, "portDefinitions", Node::List(ports), NO_LINE);
-
-    // Everything that an app can express has been moved out, so any remaining value cannot be translated.
-    match path_of_first_value(pod) {
-        Some(path) => Err(PodError {
-            remedy: "write it as an app with sidecars",
-            path: path.trim_end_matches('.').to_owned(),
-        }),
-        None => Ok(app),
-    }
+    set_field(app, "sidecars", Node::List(sidecars.collect()), NO_LINE);
+    set_field(app, "portDefinitions", Node::List(ports), NO_LINE);
+    Ok(())
 }
 
 /// Takes the constraints out of a pod, as the `[field, operator, value]` lists of an app.

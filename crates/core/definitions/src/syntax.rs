@@ -86,22 +86,29 @@ fn needs_quotes(value: &str) -> bool {
 /// be valid JSON. Otherwise JSON with a mistake would go to the YAML parser, which might read it as something else.
 fn is_meant_as_json(text: &str) -> bool {
     let begins_like_json = text.trim_start().starts_with(['{', '[']);
-    // YAML's flow style, such as `{id: web}`, is recognized by an unquoted first key.
-    let inside = text.trim_start_matches(|it: char| it.is_whitespace() || it == '{' || it == '[');
-    let is_flow_style = inside
-        .split_once(':')
-        .is_some_and(|(key, _)| !key.is_empty() && key.chars().all(char::is_alphanumeric));
-    // No line of JSON begins with a document marker or a comment.
-    let is_yaml_line = |line: &str| {
-        line.starts_with("---") || line.trim_end() == "..." || line.trim_start().starts_with('#')
-    };
-    // Only YAML allows a comment after the value, as in `{"id": "web"} # note`.
-    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
-    let has_final_comment = matches!(values.next(), Some(Ok(_)))
-        && text[values.byte_offset()..].trim_start().starts_with('#');
-    let has_sign_of_yaml =
-        has_final_comment || is_flow_style || text.split(['\n', '\r']).any(is_yaml_line);
+    let has_sign_of_yaml = has_comment_after_value(text)
+        || has_unquoted_first_key(text)
+        || text.split(['\n', '\r']).any(is_document_marker_or_comment);
     begins_like_json && !has_sign_of_yaml
+}
+
+/// As in `{"id": "web"} # note`.
+fn has_comment_after_value(text: &str) -> bool {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    matches!(values.next(), Some(Ok(_)))
+        && text[values.byte_offset()..].trim_start().starts_with('#')
+}
+
+/// As in `{id: web}`, which is YAML's flow style.
+fn has_unquoted_first_key(text: &str) -> bool {
+    let inside = text.trim_start_matches(|it: char| it.is_whitespace() || it == '{' || it == '[');
+    inside
+        .split_once(':')
+        .is_some_and(|(key, _)| !key.is_empty() && key.chars().all(char::is_alphanumeric))
+}
+
+fn is_document_marker_or_comment(line: &str) -> bool {
+    line.starts_with("---") || line.trim_end() == "..." || line.trim_start().starts_with('#')
 }
 
 impl Node {
