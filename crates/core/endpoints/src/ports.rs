@@ -47,21 +47,14 @@ pub fn port_writes(
     for (port, upstreams) in &users {
         update_record(&mut table, apps, *port, upstreams);
     }
-    let mut vips_without_port = vips::declared(apps);
+    let (vip_ports, vips_without_port) = find_vip_ports(&table, vips::declared(apps));
     // No port is freed while it may have unknown users: tasks that the agents have not reported yet after
     // the restore of a backup, or an app or job whose stored definition cannot be decoded.
     let are_users_known = !restore::awaits_agents(state)
         && apps.unreadable().chain(jobs.unreadable()).next().is_none();
-    for (port, record) in table.records().clone() {
-        // A declared VIP that has a record keeps its port, and needs no new one.
-        let is_declared_vip = match VipKey::from_record(&record) {
-            Some(key) => vips_without_port.remove(&key).is_some(),
-            None => false,
-        };
-        let is_in_use = is_declared_vip || users.contains_key(&port);
-        if are_users_known && !is_in_use {
-            table.remove(port);
-        }
+    if are_users_known {
+        let is_in_use = |port: &u16| vip_ports.contains(port) || users.contains_key(port);
+        free_unused_ports(&mut table, is_in_use);
     }
     allocate_vips(&mut table, vips_without_port, range);
     let mut writes = table.into_writes();
@@ -98,6 +91,30 @@ fn update_record(table: &mut PortTable<'_>, apps: &Catalog, port: u16, users: &[
     record.is_contested = !users.iter().all(|user| record.matches(user));
     if stored != Some(&record) {
         table.put(port, record, None);
+    }
+}
+
+/// Returns the ports that these VIPs already have, and the VIPs that have none.
+fn find_vip_ports(
+    table: &PortTable<'_>,
+    mut vips: BTreeMap<VipKey, DeclaredVip>,
+) -> (BTreeSet<u16>, BTreeMap<VipKey, DeclaredVip>) {
+    let mut ports = BTreeSet::new();
+    for (port, record) in table.records() {
+        if let Some(key) = VipKey::from_record(record)
+            && vips.remove(&key).is_some()
+        {
+            ports.insert(*port);
+        }
+    }
+    (ports, vips)
+}
+
+fn free_unused_ports(table: &mut PortTable<'_>, is_in_use: impl Fn(&u16) -> bool) {
+    let ports = table.records().keys().copied();
+    let unused: Vec<u16> = ports.filter(|port| !is_in_use(port)).collect();
+    for port in unused {
+        table.remove(port);
     }
 }
 
