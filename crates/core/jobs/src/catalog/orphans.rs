@@ -36,30 +36,34 @@ impl Catalog {
             .flat_map(|run| &run.active)
             .map(|it| (it.index, it.launch))
             .collect();
-        // A job that retries lost attempts accepts that a lost task may still run beside its replacement.
-        let accepts_overlap = self
-            .definition(&key.job)
-            .is_some_and(|definition| definition.job.run.retry_lost_after_seconds.is_some());
         let is_orphan = |task: &&Task| {
             let Some((_, index, launch)) = RunKey::from_task_id(task.key.task.as_str()) else {
                 return false;
             };
-            if task.is_terminal() || attempts.contains(&(index, launch)) {
-                return false;
-            }
-            // A run that gives up an attempt on an unreachable agent leaves a task whose kill cannot be delivered. Such
-            // an abandoned task is not an orphan if the job accepts that overlap, or if the run knows of its launch: a
-            // number up to `run.launches` is not from after the backup.
-            let has_undelivered_kill = task.kill.is_some() && task.state == TaskState::Unreachable;
-            let is_known_launch = run.is_some_and(|run| launch <= run.launches);
-            let is_abandoned = has_undelivered_kill && (accepts_overlap || is_known_launch);
-            !is_abandoned
+            !task.is_terminal()
+                && !attempts.contains(&(index, launch))
+                && !self.is_abandoned_attempt(key, task, launch)
         };
         tasks
             .values()
             .map(|task| &**task)
             .filter(is_orphan)
             .collect()
+    }
+
+    /// Whether the task counts as an attempt that its run has given up on an unreachable agent.
+    fn is_abandoned_attempt(&self, key: &RunKey, task: &Task, launch: u64) -> bool {
+        let has_undelivered_kill = task.kill.is_some() && task.state == TaskState::Unreachable;
+        if !has_undelivered_kill {
+            return false;
+        }
+        // A job that retries lost attempts accepts that a lost task may still run beside its replacement.
+        let accepts_overlap = self
+            .definition(&key.job)
+            .is_some_and(|definition| definition.job.run.retry_lost_after_seconds.is_some());
+        // A number up to `run.launches` is not from after the backup.
+        let is_known_launch = self.runs.get(key).is_some_and(|run| launch <= run.launches);
+        accepts_overlap || is_known_launch
     }
 
     /// Updates the index after a run or its tasks have changed.

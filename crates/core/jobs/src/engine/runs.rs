@@ -75,17 +75,7 @@ impl Engine {
         // The run has ended, is gone or unreadable, lacks its definition, or belongs to a skipped job.
         self.queue.remove(key);
         self.invalid_task_reasons.remove(key);
-        let has_ended_or_is_gone = match stored {
-            Some(run) => run.end.is_some(),
-            None => !has_run_document(catalog, key),
-        };
-        // A run that has ended or is gone records no more status updates, so they are only acknowledged. In the
-        // other cases they stay unacknowledged until the run can record them.
-        if has_ended_or_is_gone && let Some(tasks) = catalog.tasks.get(key) {
-            for task in tasks.values() {
-                round.atomic_calls.extend(acknowledgement(task));
-            }
-        }
+        acknowledge_if_ended_or_gone(catalog, key, round);
         None
     }
 
@@ -122,6 +112,20 @@ impl Engine {
             draft.put_run(update.run);
         }
         update.next_check
+    }
+}
+
+/// A run that has ended or is gone records no more status updates, so they are only acknowledged. Those of any other
+/// run stay unacknowledged until it can record them.
+fn acknowledge_if_ended_or_gone(catalog: &Catalog, key: &RunKey, round: &mut Round) {
+    let has_ended_or_is_gone = match catalog.runs.get(key) {
+        Some(run) => run.end.is_some(),
+        None => !has_run_document(catalog, key),
+    };
+    if has_ended_or_is_gone && let Some(tasks) = catalog.tasks.get(key) {
+        for task in tasks.values() {
+            round.atomic_calls.extend(acknowledgement(task));
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::message::{GuestEnd, GuestProgress};
 use super::record::{ATTEMPTS_MAX, GuestAttempt, GuestId};
+use crate::Catalog;
 use crate::engine::command_start_time;
 use crate::run::{IndexSet, Run};
 use crate::view::View;
@@ -35,20 +36,6 @@ pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
     if has_just_ended && lacks_stderr {
         return None;
     }
-    let running = run.active.iter().take(ATTEMPTS_MAX).map(|attempt| {
-        let task = catalog.task_of(run, attempt);
-        GuestAttempt {
-            index: attempt.index,
-            launch: attempt.launch,
-            attempt: attempt.failures + 1,
-            agent: task.map(|it| it.agent.to_string()),
-            started: task.and_then(|it| command_start_time(it)),
-        }
-    });
-    // A run is taken to lack room if none of its attempts is active, although one is ready to start.
-    let lacks_room = run.end.is_none()
-        && run.is_idle_with_attempt_ready(now)
-        && now.since(run.submitted) >= LAUNCH_TIME;
     let mut progress = GuestProgress {
         revision: 0,
         guest: GuestId {
@@ -61,17 +48,13 @@ pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
             Some(_) => None,
         },
         outputs: run.outputs.clone(),
-        shortage: if lacks_room {
-            view.waiting_reason(run)
-        } else {
-            None
-        },
+        shortage: shortage(view, run),
         started: run.started,
         launches: run.launches,
         unfinished: unfinished_indexes(run),
         failed: run.failed.clone(),
         n_running: run.active.len() as u32,
-        running: running.collect(),
+        running: running_attempts(catalog, run),
         first_failure: run.first_failure.clone(),
         recent_attempts: run.recent_attempts.clone(),
         end: run.end.map(|end| GuestEnd {
@@ -84,6 +67,32 @@ pub(super) fn progress(view: &View<'_>, run: &Run) -> Option<GuestProgress> {
     // The revision is a digest of the report, so that an unchanged report is not sent again.
     progress.revision = xxh3_64(&serde_json::to_vec(&progress).expect("a report is JSON"));
     Some(progress)
+}
+
+/// The reason why a run has no room. It is taken to lack room if no attempt is active, although one is ready to start.
+fn shortage(view: &View<'_>, run: &Run) -> Option<String> {
+    let now = view.reader.now;
+    let lacks_room = run.end.is_none()
+        && run.is_idle_with_attempt_ready(now)
+        && now.since(run.submitted) >= LAUNCH_TIME;
+    if !lacks_room {
+        return None;
+    }
+    view.waiting_reason(run)
+}
+
+fn running_attempts(catalog: &Catalog, run: &Run) -> Vec<GuestAttempt> {
+    let running = run.active.iter().take(ATTEMPTS_MAX).map(|attempt| {
+        let task = catalog.task_of(run, attempt);
+        GuestAttempt {
+            index: attempt.index,
+            launch: attempt.launch,
+            attempt: attempt.failures + 1,
+            agent: task.map(|it| it.agent.to_string()),
+            started: task.and_then(|it| command_start_time(it)),
+        }
+    });
+    running.collect()
 }
 
 /// The indexes of a run that wait or are running.

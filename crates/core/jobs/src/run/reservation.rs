@@ -10,7 +10,7 @@ use super::attempts::RECENT_MAX;
 use super::{DRAINED_MESSAGE, MESSAGE_BYTES_MAX, Run};
 use crate::Definition;
 use crate::federation::record::Route;
-use crate::spec::is_default;
+use crate::spec::{RunSpec, is_default};
 
 // Upper bounds on the size of each part of a run in JSON.
 
@@ -83,8 +83,19 @@ impl Run {
     /// Sets `reserved_bytes` to the sum of the bounds of all parts, with `n_slots` attempts at a time.
     fn reserve_space(&mut self, definition: &Definition, n_slots: u32) {
         let spec = &definition.job.run;
-        // These fields are known already, so their real size counts.
-        let variable_fields = serde_json::json!([
+        self.reserved_bytes = FIXED_BYTES
+            + self.known_fields_bytes()
+            + self.reserved_for_attempts(spec, n_slots)
+            + self.reserved_for_outputs()
+            + self.reserved_for_peers(definition)
+            + self.limits.delayed_indexes as usize * RETRY_BYTES
+            + self.count as usize * INDEX_BYTES
+            + self.reserved_for_pools(spec);
+    }
+
+    /// The real size of the fields that differ between runs, but are known already.
+    fn known_fields_bytes(&self) -> usize {
+        let fields = serde_json::json!([
             self.origin,
             self.parents,
             self.user,
@@ -93,23 +104,33 @@ impl Run {
             self.selection,
             self.limits
         ]);
+        fields.to_string().len()
+    }
+
+    fn reserved_for_attempts(&self, spec: &RunSpec, n_slots: u32) -> usize {
         // A run that has launched tasks before is being retried by a user, and may still hold its earlier attempts.
         let has_single_attempt =
             self.count == 1 && !spec.has_retries() && !spec.preemptible && self.launches == 0;
-        let attempt_bytes = if has_single_attempt {
+        if has_single_attempt {
             // One attempt that a drain killed, and the final one, which is largest once it has ended.
             DRAINED_ATTEMPT_BYTES + ENDED_BYTES
         } else {
             // The running attempts, the recently ended ones, and the first failure.
             n_slots as usize * ACTIVE_ATTEMPT_BYTES + (RECENT_MAX + 1) * ENDED_BYTES
-        };
-        // Outputs are `NAME=value` lines, kept only if other runs depend on this one. The shortest
-        // line grows most in JSON: `A=` and a newline are 3 bytes, and `"A":"",` is 7.
-        let output_bytes = if self.has_children {
+        }
+    }
+
+    /// Outputs are `NAME=value` lines, kept only if other runs depend on this one. The shortest
+    /// line grows most in JSON: `A=` and a newline are 3 bytes, and `"A":"",` is 7.
+    fn reserved_for_outputs(&self) -> usize {
+        if self.has_children {
             self.limits.output_bytes * 7 / 3
         } else {
             0
-        };
+        }
+    }
+
+    fn reserved_for_peers(&self, definition: &Definition) -> usize {
         let route_bytes = if self.peer_route.is_some() {
             Route::bytes_max(definition)
         } else {
@@ -121,14 +142,6 @@ impl Run {
         } else {
             0
         };
-        self.reserved_bytes = FIXED_BYTES
-            + variable_fields.to_string().len()
-            + attempt_bytes
-            + output_bytes
-            + route_bytes
-            + placement_bytes
-            + self.limits.delayed_indexes as usize * RETRY_BYTES
-            + self.count as usize * INDEX_BYTES
-            + self.reserved_for_pools(spec);
+        route_bytes + placement_bytes
     }
 }

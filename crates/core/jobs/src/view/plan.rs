@@ -8,11 +8,11 @@ use regency_workload::preview::{FieldBudget, author_change};
 use regency_workload::{Denial, RunAs};
 
 use super::View;
-use crate::JobId;
 use crate::federation::ROOM_UNCHECKED_WARNING;
 use crate::federation::record::Route;
+use crate::{Definition, JobId};
 
-impl View<'_> {
+impl<'a> View<'a> {
     /// Previews a request that has been planned but not committed. `applied` is the response that it would get, and
     /// `after` is the state that it would produce; `self` still shows the state before it.
     ///
@@ -35,18 +35,9 @@ impl View<'_> {
             let id = JobId::new(&job.id).ok()?;
             let old = self.catalog.definition(&id);
             let new = catalog_after.definition(&id)?;
-
-            // A what-if copy of the cluster must have room for the least that starts a run: one task, or all tasks
-            // that have to start together.
-            let mut tasks = view_after.empty_pending_tasks(new);
-            tasks.count = tasks.gang_size;
-            // A rival is another party that holds the needed room, such as an app or a run. The text of the obstacle
-            // names it only if the reader may see it.
             let obstacle = match check_launch(&new.run_as()) {
                 Err(denial) => Some(denial.to_string()),
-                Ok(()) => {
-                    trial.preview_and_roll_back(&tasks, &|rival| view_after.may_see_rival(rival))
-                }
+                Ok(()) => view_after.obstacle_in_trial(&mut trial, new),
             };
             let mut plan = ChangePlan {
                 id: job.id.clone(),
@@ -70,5 +61,17 @@ impl View<'_> {
             Some(plan)
         });
         plans.collect()
+    }
+
+    /// The reason why `trial`, a what-if copy of the cluster, lacks room for the least that starts a run: one task, or
+    /// a whole gang. It names a rival, an app or run that holds the room, only if the reader may see that.
+    fn obstacle_in_trial(
+        &self,
+        trial: &mut Trial<'a>,
+        definition: &'a Definition,
+    ) -> Option<String> {
+        let mut tasks = self.empty_pending_tasks(definition);
+        tasks.count = tasks.gang_size;
+        trial.preview_and_roll_back(&tasks, &|rival| self.may_see_rival(rival))
     }
 }
