@@ -90,37 +90,42 @@ impl DeclineHistory {
     /// Records that a framework declined these offers. Returns the agents to offer to other frameworks before the next
     /// full round.
     pub fn record_declines(&mut self, offers: &[Arc<Offer>], now: ClusterTime) -> Vec<AgentId> {
-        let n_reoffers = offers.len().min(self.reoffers_left);
-        self.reoffers_left -= n_reoffers;
         for offer in offers {
-            self.remove_declines(&offer.agent, |details| {
-                details.framework == offer.framework && details.role == offer.role
-            });
-            let bytes = estimated_bytes(offer);
-            let decline = Decline {
-                number: self.next_number,
-                at: now,
-                n_full_rounds: self.n_full_rounds,
-                was_offered_to_others: false,
-                bytes,
-                details: RecentDecline {
-                    framework: offer.framework.clone(),
-                    role: offer.role.clone(),
-                    resources: offer.resources.clone(),
-                    // A placeholder: `annotate` computes this for each round.
-                    may_be_offered_again: false,
-                },
-            };
-            self.agent_by_decline_number
-                .insert(self.next_number, offer.agent.clone());
-            self.next_number += 1;
-            self.bytes += bytes;
-            let declines = self.declines.entry(offer.agent.clone()).or_default();
-            declines.push(decline);
+            self.insert_decline(offer, now);
             self.keep_within_bounds();
         }
+        let n_reoffers = offers.len().min(self.reoffers_left);
+        self.reoffers_left -= n_reoffers;
         let reoffered = offers.iter().take(n_reoffers);
         reoffered.map(|offer| offer.agent.clone()).collect()
+    }
+
+    /// Replaces any earlier decline of the agent by the same framework in the same role.
+    fn insert_decline(&mut self, offer: &Offer, now: ClusterTime) {
+        self.remove_declines(&offer.agent, |details| {
+            details.framework == offer.framework && details.role == offer.role
+        });
+        let bytes = estimated_bytes(offer);
+        let decline = Decline {
+            number: self.next_number,
+            at: now,
+            n_full_rounds: self.n_full_rounds,
+            was_offered_to_others: false,
+            bytes,
+            details: RecentDecline {
+                framework: offer.framework.clone(),
+                role: offer.role.clone(),
+                resources: offer.resources.clone(),
+                // A placeholder: `annotate` computes this for each round.
+                may_be_offered_again: false,
+            },
+        };
+        self.agent_by_decline_number
+            .insert(self.next_number, offer.agent.clone());
+        self.next_number += 1;
+        self.bytes += bytes;
+        let declines = self.declines.entry(offer.agent.clone()).or_default();
+        declines.push(decline);
     }
 
     fn keep_within_bounds(&mut self) {

@@ -57,19 +57,18 @@ impl HeldOffers {
         let mut new_cooldowns = Deadlines::new();
         let mut overdue = Vec::new();
         for offer in due {
-            let mut is_wanted = false;
-            for other in &waiting_frameworks {
-                let key = (other.id.clone(), offer.agent.clone());
-                let wants_agent = other.id != offer.framework
-                    && !self.cooldowns.contains_key(&key)
-                    && !has_declined(other, &offer.agent, now);
-                if wants_agent {
-                    new_cooldowns.insert(key, now + EXPIRY_COOLDOWN);
-                    is_wanted = true;
-                }
-            }
-            if !is_wanted && !wanted_by_built_ins.contains(&offer.agent) {
+            let rivals: Vec<_> = waiting_frameworks
+                .iter()
+                .filter(|waiting| self.causes_expiry(waiting, offer, now))
+                .collect();
+            if rivals.is_empty() && !wanted_by_built_ins.contains(&offer.agent) {
                 continue;
+            }
+            for rival in rivals {
+                new_cooldowns.insert(
+                    (rival.id.clone(), offer.agent.clone()),
+                    now + EXPIRY_COOLDOWN,
+                );
             }
             let key = (offer.framework.clone(), offer.agent.clone());
             self.exclusions.insert(key, now + EXCLUSION_DURATION);
@@ -77,6 +76,14 @@ impl HeldOffers {
         }
         self.cooldowns.append(&mut new_cooldowns);
         overdue
+    }
+
+    /// Whether a due offer expires for the sake of this waiting framework.
+    fn causes_expiry(&self, waiting: &Framework, offer: &Offer, now: ClusterTime) -> bool {
+        let key = (waiting.id.clone(), offer.agent.clone());
+        waiting.id != offer.framework
+            && !self.cooldowns.contains_key(&key)
+            && !has_declined(waiting, &offer.agent, now)
     }
 
     /// Excludes each agent from the framework whose offer of it has just expired.

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use regency_state::model::{Agent, Evacuation, Unavailability};
+use regency_state::model::{Evacuation, Unavailability};
 use regency_state::{
     AgentDrained, Command, FEATURE_LEVEL_AUTOSCALING, IssueInverseOffers, SetEvacuation, State,
 };
@@ -46,29 +46,20 @@ pub fn evacuation_commands(
     }
     let is_near =
         |window: Unavailability| lead.is_some_and(|lead| is_near_or_open(window, wall, lead));
-    let change = |agent: &Agent| {
+    let mut commands = Vec::new();
+    for agent in state.agents().filter(|it| it.is_registered()) {
         let has_near_window = state.unavailability_of(&agent.spec).is_some_and(is_near);
-        let set_evacuation = |evacuation| {
-            Command::SetEvacuation(SetEvacuation {
-                agent: agent.id.clone(),
-                evacuation,
-            })
+        let evacuation = match agent.evacuation {
+            None if has_near_window && agent.drain.is_none() => Some(Evacuation::Maintenance),
+            Some(Evacuation::Maintenance) if !has_near_window => None,
+            _ => continue,
         };
-        let should_begin = has_near_window && agent.evacuation.is_none() && agent.drain.is_none();
-        let should_end = !has_near_window && agent.evacuation == Some(Evacuation::Maintenance);
-        if should_begin {
-            Some(set_evacuation(Some(Evacuation::Maintenance)))
-        } else if should_end {
-            Some(set_evacuation(None))
-        } else {
-            None
-        }
-    };
-    state
-        .agents()
-        .filter(|it| it.is_registered())
-        .filter_map(|it| change(it))
-        .collect()
+        commands.push(Command::SetEvacuation(SetEvacuation {
+            agent: agent.id.clone(),
+            evacuation,
+        }));
+    }
+    commands
 }
 
 /// Whether `wall` lies in the window, or at most `lead` before it.

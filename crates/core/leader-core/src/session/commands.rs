@@ -6,7 +6,7 @@
 //! A *generation* tells apart the launches of one task id, and an *instance* those of one executor id.
 
 use regency_state::State;
-use regency_state::model::{Agent, AgentCommand, ExecutorKey};
+use regency_state::model::{Agent, AgentCommand, ExecutorKey, TaskExecutor};
 use regency_types::{FrameworkId, Generation, TaskKey};
 
 use super::message::{
@@ -96,20 +96,7 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
     };
     Some(match command {
         AgentCommand::Launch { task, generation } => {
-            let record = state.task(task).filter(|t| t.generation == *generation)?;
-            let task_executor = record.executor.as_ref();
-            Instruction::Launch {
-                launch: launch(task, *generation),
-                framework: framework_description(state, &task.framework)?,
-                task_info: record.info.clone(),
-                executor: task_executor.map(|task_executor| ExecutorInstance {
-                    executor: ExecutorKey {
-                        framework: task.framework.clone(),
-                        executor: task_executor.executor.clone(),
-                    },
-                    instance: task_executor.instance,
-                }),
-            }
+            task_launch_instruction(state, launch(task, *generation))?
         }
         AgentCommand::LaunchGroup { tasks } => group_launch_instruction(state, tasks)?,
         AgentCommand::DropLaunch { task, generation } => {
@@ -150,21 +137,7 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
         }
         AgentCommand::DestroyVolume { volume } => Instruction::DestroyVolume(volume.clone()),
         AgentCommand::LaunchExecutor { executor, instance } => {
-            let name = ExecutorInstance {
-                executor: executor.clone(),
-                instance: *instance,
-            };
-            let record = agent.executors.get(executor);
-            match record.filter(|record| record.instance == *instance) {
-                Some(record) => Instruction::LaunchExecutor {
-                    executor: name,
-                    framework: framework_description(state, &executor.framework)?,
-                    executor_info: record.info.clone(),
-                },
-                // The executor was removed with its framework before this launch was sent. The agent accepts no gap
-                // in the command numbers, so it gets a shutdown instead, which it ignores for an unknown executor.
-                None => Instruction::ShutdownExecutor(name),
-            }
+            executor_launch_instruction(state, agent, executor, *instance)?
         }
         AgentCommand::ShutdownExecutor { executor, instance } => {
             Instruction::ShutdownExecutor(ExecutorInstance {
@@ -175,11 +148,19 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
     })
 }
 
-fn framework_description(state: &State, framework: &FrameworkId) -> Option<FrameworkDescription> {
-    let spec = &state.framework(framework)?.spec;
-    Some(FrameworkDescription {
-        info: spec.info.clone(),
-        user: spec.user.clone(),
+fn task_launch_instruction(state: &State, launch: Launch) -> Option<Instruction> {
+    let record = state
+        .task(&launch.task)
+        .filter(|task| task.generation == launch.generation)?;
+    let framework = &launch.task.framework;
+    Some(Instruction::Launch {
+        framework: framework_description(state, framework)?,
+        task_info: record.info.clone(),
+        executor: record
+            .executor
+            .as_ref()
+            .map(|it| executor_instance(framework, it)),
+        launch,
     })
 }
 
@@ -202,14 +183,49 @@ fn group_launch_instruction(state: &State, tasks: &[(TaskKey, Generation)]) -> O
         Some((launch, record(task)?.info.clone()))
     });
     Some(Instruction::LaunchGroup {
-        executor: ExecutorInstance {
-            executor: ExecutorKey {
-                framework: framework.clone(),
-                executor: task_executor.executor.clone(),
-            },
-            instance: task_executor.instance,
-        },
+        executor: executor_instance(framework, task_executor),
         framework: framework_description(state, framework)?,
         tasks: tasks.collect::<Option<_>>()?,
     })
+}
+
+fn executor_launch_instruction(
+    state: &State,
+    agent: &Agent,
+    executor: &ExecutorKey,
+    instance: Generation,
+) -> Option<Instruction> {
+    let name = ExecutorInstance {
+        executor: executor.clone(),
+        instance,
+    };
+    let record = agent.executors.get(executor);
+    Some(match record.filter(|record| record.instance == instance) {
+        Some(record) => Instruction::LaunchExecutor {
+            executor: name,
+            framework: framework_description(state, &executor.framework)?,
+            executor_info: record.info.clone(),
+        },
+        // The executor was removed with its framework before this launch was sent. The agent accepts no gap
+        // in the command numbers, so it gets a shutdown instead, which it ignores for an unknown executor.
+        None => Instruction::ShutdownExecutor(name),
+    })
+}
+
+fn framework_description(state: &State, framework: &FrameworkId) -> Option<FrameworkDescription> {
+    let spec = &state.framework(framework)?.spec;
+    Some(FrameworkDescription {
+        info: spec.info.clone(),
+        user: spec.user.clone(),
+    })
+}
+
+fn executor_instance(framework: &FrameworkId, task_executor: &TaskExecutor) -> ExecutorInstance {
+    ExecutorInstance {
+        executor: ExecutorKey {
+            framework: framework.clone(),
+            executor: task_executor.executor.clone(),
+        },
+        instance: task_executor.instance,
+    }
 }

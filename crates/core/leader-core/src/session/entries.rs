@@ -44,7 +44,10 @@ impl AttachedSession {
     ) {
         let agent = self.agent.clone();
         let record = state.agent(&agent);
-        let mut resync_command_seq = None;
+        let resync_command_seq = match &message {
+            InboundMessage::Resync { command_seq, .. } => Some(*command_seq),
+            _ => None,
+        };
         let entries = match message {
             InboundMessage::Pong { command_seq } => {
                 // A pong needs an entry only if it confirms further commands.
@@ -95,7 +98,6 @@ impl AttachedSession {
                     executors,
                     tasks,
                 };
-                resync_command_seq = Some(command_seq);
                 resync.into_entries(state, leader.entry_bytes_max)
             }
         };
