@@ -112,11 +112,10 @@ impl Ranges {
     pub fn difference(&self, other: &Self) -> Self {
         let mut remaining = Vec::with_capacity(self.0.len() + other.0.len());
         let mut holes = other.iter().peekable();
-        for mut range in self.iter() {
+        'ranges: for mut range in self.iter() {
             // Each range of `other` cuts a hole. One that ends before this range cannot reach
             // a later one either.
             while holes.next_if(|hole| hole.end < range.begin).is_some() {}
-            let mut used_up = false;
             while let Some(hole) = holes.peek().filter(|hole| hole.begin <= range.end) {
                 if hole.begin > range.begin {
                     remaining.push(Range {
@@ -125,15 +124,12 @@ impl Ranges {
                     });
                 }
                 if hole.end >= range.end {
-                    used_up = true;
-                    break;
+                    continue 'ranges;
                 }
                 range.begin = hole.end + 1;
                 holes.next();
             }
-            if !used_up {
-                remaining.push(range);
-            }
+            remaining.push(range);
         }
         Self(remaining)
     }
