@@ -29,25 +29,7 @@ pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
     apps: impl Iterator<Item = &'a PublishedApp>,
     endpoints_of: impl Fn(&'a str) -> E,
 ) -> Value {
-    let mut objects: BTreeMap<ObjectKey, MergedObject> = BTreeMap::new();
-    for app in apps.filter(|app| !app.routes.is_empty()) {
-        let endpoints: Vec<&Endpoint> = endpoints_of(&app.id).collect();
-        for route in &app.routes {
-            // A section is `PROTOCOL.KIND`. An unknown one comes from a later release, and is skipped; Traefik then
-            // disables the routers that need it.
-            let section = route.section.split_once('.');
-            if let Some(key) =
-                section.and_then(|(protocol, kind)| ObjectKey::parse(protocol, kind, &route.name))
-            {
-                let protocol = key.protocol;
-                objects
-                    .entry(key)
-                    .or_default()
-                    .add(protocol, route, &endpoints);
-            }
-        }
-    }
-    objects.retain(|_, object| !object.settings.is_empty());
+    let mut objects = merge_objects(apps, endpoints_of);
     remove_needless_stand_ins(&mut objects);
     let names: Vec<String> = objects
         .keys()
@@ -61,6 +43,34 @@ pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
         document[key.protocol.name()][key.kind.plural()][name] = object.settings.into();
     }
     document
+}
+
+fn merge_objects<'a, E: Iterator<Item = &'a Endpoint>>(
+    apps: impl Iterator<Item = &'a PublishedApp>,
+    endpoints_of: impl Fn(&'a str) -> E,
+) -> BTreeMap<ObjectKey, MergedObject> {
+    let mut objects: BTreeMap<ObjectKey, MergedObject> = BTreeMap::new();
+    for app in apps.filter(|app| !app.routes.is_empty()) {
+        let endpoints: Vec<&Endpoint> = endpoints_of(&app.id).collect();
+        for route in &app.routes {
+            // An unknown section comes from a later release. Traefik disables the routers that need the skipped object.
+            let Some(key) = object_key(route) else {
+                continue;
+            };
+            let protocol = key.protocol;
+            objects
+                .entry(key)
+                .or_default()
+                .add(protocol, route, &endpoints);
+        }
+    }
+    objects.retain(|_, object| !object.settings.is_empty());
+    objects
+}
+
+fn object_key(route: &RouteObject) -> Option<ObjectKey> {
+    let (protocol, kind) = route.section.split_once('.')?;
+    ObjectKey::parse(protocol, kind, &route.name)
 }
 
 /// Removes each stand-in whose requests a real router matches in the same way. A typo in the labels of a

@@ -4,6 +4,9 @@
 //! The *schema* is the tree of the fields that Traefik knows. The *settings* are the JSON of the router,
 //! service or middleware, in which this field has the *path* `tls`, `domains`, 0, `main`.
 
+use std::iter::Peekable;
+use std::str::Split;
+
 use serde_json::{Value, json};
 
 use super::key::MAX_NAME_BYTES;
@@ -37,59 +40,77 @@ pub(super) struct Field {
 }
 
 impl Field {
-    /// Looks up a text such as `tls.domains[0].main`, ignoring case. Each part descends one level of the
-    /// schema, until one names a value.
-    pub(super) fn find(mut fields: Fields, text: &str) -> Result<Self, LabelError> {
-        let mut parts = text.split('.').peekable();
-        let mut path = Vec::new();
-        let mut privilege = None;
-        loop {
-            let (written_name, index) = split_index(parts.next().unwrap_or_default())?;
-            let (name, mut shape) = find_name(fields, written_name)?;
-            if let Shape::Restricted(needed, inner) = shape {
-                privilege = Some(needed);
-                shape = *inner;
-            }
-            path.push(PathSegment::Key(name.to_owned()));
-            path.extend(index.map(PathSegment::Index));
-            let field_type = match (shape, index) {
-                // `tls`, as the last part.
-                (Shape::Switch(_), None) if parts.peek().is_none() => FieldType::Switch,
-                // `tls.` or `domains[0].`: the next part is one of the inner fields.
-                (Shape::Group(inner) | Shape::Switch(inner), None)
-                | (Shape::Groups(inner), Some(_)) => {
-                    fields = inner;
-                    continue;
-                }
-                // `main`, or one item of a list: `sans[0]`.
-                (Shape::One(scalar), None) | (Shape::List(scalar), Some(_)) => {
-                    FieldType::One(scalar)
-                }
-                (Shape::List(scalar), None) => FieldType::List(scalar),
-                // The next part is a key of the user's choice, such as the name of a header.
-                (Shape::Map(scalar), None) => {
-                    let key = parts
-                        .next()
-                        .filter(|key| is_word(key) && key.len() <= MAX_NAME_BYTES);
-                    let key = key.ok_or(LabelError::InvalidName(MAX_NAME_BYTES))?;
-                    path.push(PathSegment::Key(key.to_owned()));
-                    FieldType::One(scalar)
-                }
-                (Shape::Groups(_), None) => {
-                    return Err(LabelError::Expected("an index such as [0] in the key"));
-                }
-                (Shape::Plugin, _) => return Err(LabelError::Plugin),
-                _ => return Err(LabelError::UnknownPart(name)),
-            };
-            if parts.next().is_some() {
-                return Err(LabelError::UnknownPart(name));
-            }
-            return Ok(Self {
-                path,
-                field_type,
-                privilege,
-            });
+    /// Looks up a text such as `tls.domains[0].main`, ignoring case.
+    pub(super) fn find(fields: Fields, text: &str) -> Result<Self, LabelError> {
+        let mut lookup = FieldLookup {
+            parts: text.split('.').peekable(),
+            path: Vec::new(),
+            privilege: None,
+        };
+        let field_type = lookup.descend(fields)?;
+        Ok(Self {
+            path: lookup.path,
+            field_type,
+            privilege: lookup.privilege,
+        })
+    }
+}
+
+/// A walk down the schema, one level for each part of a field's text.
+struct FieldLookup<'a> {
+    /// The parts that are not read yet.
+    parts: Peekable<Split<'a, char>>,
+    path: Vec<PathSegment>,
+    privilege: Option<Privilege>,
+}
+
+impl FieldLookup<'_> {
+    /// Reads all remaining parts, of which the first must name one of `fields`.
+    fn descend(&mut self, fields: Fields) -> Result<FieldType, LabelError> {
+        let (written_name, index) = split_index(self.parts.next().unwrap_or_default())?;
+        let (name, mut shape) = find_name(fields, written_name)?;
+        if let Shape::Restricted(needed, inner) = shape {
+            self.privilege = Some(needed);
+            shape = *inner;
         }
+        self.path.push(PathSegment::Key(name.to_owned()));
+        self.path.extend(index.map(PathSegment::Index));
+        let field_type = match (shape, index) {
+            // `tls`, as the last part.
+            (Shape::Switch(_), None) if self.parts.peek().is_none() => FieldType::Switch,
+            // `tls.` or `domains[0].`: the next part is one of the inner fields.
+            (Shape::Group(inner) | Shape::Switch(inner), None)
+            | (Shape::Groups(inner), Some(_)) => {
+                return self.descend(inner);
+            }
+            // `main`, or one item of a list: `sans[0]`.
+            (Shape::One(scalar), None) | (Shape::List(scalar), Some(_)) => FieldType::One(scalar),
+            (Shape::List(scalar), None) => FieldType::List(scalar),
+            (Shape::Map(scalar), None) => {
+                self.read_map_key()?;
+                FieldType::One(scalar)
+            }
+            (Shape::Groups(_), None) => {
+                return Err(LabelError::Expected("an index such as [0] in the key"));
+            }
+            (Shape::Plugin, _) => return Err(LabelError::Plugin),
+            _ => return Err(LabelError::UnknownPart(name)),
+        };
+        if self.parts.next().is_some() {
+            return Err(LabelError::UnknownPart(name));
+        }
+        Ok(field_type)
+    }
+
+    /// Reads a key of the user's choice, such as the name of a header.
+    fn read_map_key(&mut self) -> Result<(), LabelError> {
+        let key = self
+            .parts
+            .next()
+            .filter(|key| is_word(key) && key.len() <= MAX_NAME_BYTES);
+        let key = key.ok_or(LabelError::InvalidName(MAX_NAME_BYTES))?;
+        self.path.push(PathSegment::Key(key.to_owned()));
+        Ok(())
     }
 }
 
