@@ -64,6 +64,46 @@ impl fmt::Display for Autoscale {
     }
 }
 
+pub(super) fn validate(app: &App, violations: &mut Violations) {
+    let Some(policy) = &app.autoscale else { return };
+    let mut add =
+        |field: &str, message: &str| violations.add(format!("/autoscale{field}"), message);
+    if policy.max < policy.min {
+        add(
+            "/max",
+            &format!(
+                "got {}, expected at least min, which is {}",
+                policy.max, policy.min
+            ),
+        );
+    }
+    if policy.max > 1 && app.has_single_instance_label() {
+        add(
+            "/max",
+            &format!(
+                "got {}, expected 0 or 1 with the label {SINGLE_INSTANCE_LABEL}",
+                policy.max
+            ),
+        );
+    }
+    match (policy.cpu_percent, &policy.query, policy.target) {
+        (Some(percent), None, None) => validate_cpu_target(app, policy, percent, &mut add),
+        (None, Some(query), Some(target)) => validate_query_target(query, target, &mut add),
+        _ => add("", "needs either cpuPercent, or query and target"),
+    }
+    for (field, seconds) in [
+        ("/warmUpSeconds", policy.warm_up_seconds),
+        ("/scaleDownDelaySeconds", policy.scale_down_delay_seconds),
+    ] {
+        if seconds > DELAY_SECONDS_MAX {
+            add(
+                field,
+                &format!("got {seconds}, expected {DELAY_SECONDS_MAX} or less"),
+            );
+        }
+    }
+}
+
 fn validate_cpu_target(
     app: &App,
     policy: &Autoscale,
@@ -102,45 +142,5 @@ fn validate_query_target(query: &str, target: f64, mut add: impl FnMut(&str, &st
     }
     if target <= 0.0 {
         add("/target", &format!("got {target}, expected more than 0"));
-    }
-}
-
-pub(super) fn validate(app: &App, violations: &mut Violations) {
-    let Some(policy) = &app.autoscale else { return };
-    let mut add =
-        |field: &str, message: &str| violations.add(format!("/autoscale{field}"), message);
-    if policy.max < policy.min {
-        add(
-            "/max",
-            &format!(
-                "got {}, expected at least min, which is {}",
-                policy.max, policy.min
-            ),
-        );
-    }
-    if policy.max > 1 && app.has_single_instance_label() {
-        add(
-            "/max",
-            &format!(
-                "got {}, expected 0 or 1 with the label {SINGLE_INSTANCE_LABEL}",
-                policy.max
-            ),
-        );
-    }
-    match (policy.cpu_percent, &policy.query, policy.target) {
-        (Some(percent), None, None) => validate_cpu_target(app, policy, percent, &mut add),
-        (None, Some(query), Some(target)) => validate_query_target(query, target, &mut add),
-        _ => add("", "needs either cpuPercent, or query and target"),
-    }
-    for (field, seconds) in [
-        ("/warmUpSeconds", policy.warm_up_seconds),
-        ("/scaleDownDelaySeconds", policy.scale_down_delay_seconds),
-    ] {
-        if seconds > DELAY_SECONDS_MAX {
-            add(
-                field,
-                &format!("got {seconds}, expected {DELAY_SECONDS_MAX} or less"),
-            );
-        }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regency_workload::Violations;
 use regency_workload::schema::field_schemas;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::{App, NON_MARATHON_FIELDS};
 
@@ -44,20 +44,22 @@ pub(super) fn find_misspelt(
                 let path = format!("{path}/{key}");
                 if let Some(parsed) = parsed.get(key) {
                     find_misspelt(&path, value, parsed, violations);
-                    continue;
-                }
-                let plain = key.to_lowercase().replace(['_', '-'], "");
-                // A correct key is missing from `parsed` too, if it is an optional field that was given as null.
-                let is_meant = |field: &&String| {
-                    *field != key
-                        && field.len().abs_diff(plain.len()) <= 1
-                        && strsim::osa_distance(&plain, &field.to_lowercase()) <= 1
-                };
-                if let Some(meant) = parsed.keys().chain(&*OPTIONAL_FIELDS).find(is_meant) {
+                } else if let Some(meant) = field_one_typo_away(key, parsed) {
                     violations.add(path, format!("is not a field; did you mean '{meant}'?"));
                 }
             }
         }
         _ => {}
     }
+}
+
+fn field_one_typo_away<'a>(key: &str, parsed: &'a Map<String, Value>) -> Option<&'a String> {
+    let plain = key.to_lowercase().replace(['_', '-'], "");
+    // A correct key is missing from `parsed` too, if it is an optional field that was given as null.
+    let is_meant = |field: &&String| {
+        *field != key
+            && field.len().abs_diff(plain.len()) <= 1
+            && strsim::osa_distance(&plain, &field.to_lowercase()) <= 1
+    };
+    parsed.keys().chain(&*OPTIONAL_FIELDS).find(is_meant)
 }

@@ -35,11 +35,8 @@ pub(super) struct Load {
     pub(super) n_instances: usize,
     /// The reason why an instance could not be read after its warm-up, so that `total` may be too low.
     pub(super) failure: Option<String>,
-    /// The number of signs that the app is still warming up, so that `total` may be too low. The autoscaler only checks
-    /// whether there is any.
-    ///
-    /// One sign is that an instance does not serve, and another that it lacks two usable readings. The same instance
-    /// can give both, so this is not a number of instances.
+    /// Above 0 if an instance does not serve or lacks two usable readings, so that `total` may be too low. An instance
+    /// to which both apply counts twice.
     pub(super) n_warming: usize,
 }
 
@@ -85,20 +82,27 @@ impl CpuMeter {
                 metered.last_reading = None;
                 load.n_warming += 1;
             } else {
-                match reading(instance, readings) {
-                    Ok(new) => {
-                        load.add_instance(metered.last_reading, new);
-                        metered.last_reading = Some(new);
-                    }
-                    Err(reason) => {
-                        let host = instance.hostname();
-                        load.failure = Some(format!("no cpu statistics from {host}: {reason}"));
-                    }
-                }
+                metered.read_into(&mut load, instance, readings);
             }
             self.instances.insert(instance.id().clone(), metered);
         }
         load
+    }
+}
+
+impl MeteredInstance {
+    /// Takes the next reading, and adds to `load` the use since the last one, or the reason why there is no reading.
+    fn read_into(&mut self, load: &mut Load, instance: &Instance, readings: &AgentReadings) {
+        match reading(instance, readings) {
+            Ok(new) => {
+                load.add_instance(self.last_reading, new);
+                self.last_reading = Some(new);
+            }
+            Err(reason) => {
+                let host = instance.hostname();
+                load.failure = Some(format!("no cpu statistics from {host}: {reason}"));
+            }
+        }
     }
 }
 

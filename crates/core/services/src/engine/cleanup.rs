@@ -38,23 +38,26 @@ pub(super) fn add_writes(inputs: RoundInputs<'_>, index: &AppIndex, round: &mut 
         .into_iter()
         .map(|(version, id)| DocumentKey::App(id.clone(), version).remove(state));
 
-    // A log entry is limited both in its number of writes and in bytes. First cut the list to the number that every
-    // feature level accepts (`FIRST`). The cleanup comes last, so it is the first to be left out.
-    let all: Vec<_> = std::mem::take(&mut round.writes)
+    // The cleanup comes last, so it is the first to be left out.
+    let writes = std::mem::take(&mut round.writes)
         .into_iter()
         .chain(deployment_writes)
-        .chain(version_removals)
-        .take(bounds::DocumentLimits::FIRST.writes)
-        .collect();
-    // Then keep as many of those writes as fit into the bytes of one batch.
+        .chain(version_removals);
+    round.writes = truncate_to_one_entry(writes);
+}
+
+/// The first writes that fit into one log entry, both in number and in bytes.
+fn truncate_to_one_entry(writes: impl Iterator<Item = DocumentWrite>) -> Vec<DocumentWrite> {
+    // Every feature level accepts the limits of the first.
+    let writes: Vec<_> = writes.take(bounds::DocumentLimits::FIRST.writes).collect();
     let byte_limit = BatchLimit {
         items: usize::MAX,
         bytes: BATCH_BYTES_MAX,
     };
-    let first_batch = split_into_batches(all, byte_limit, document::size)
+    let first_batch = split_into_batches(writes, byte_limit, document::size)
         .into_iter()
         .next();
-    round.writes = first_batch.unwrap_or_default();
+    first_batch.unwrap_or_default()
 }
 
 /// The write that is due for a deployment: its removal, its end, or the unlocking of the apps that are done.

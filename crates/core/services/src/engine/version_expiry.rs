@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::RoundInputs;
 use super::app_index::AppIndex;
+use crate::revision::Revision;
 use crate::{PathId, Service, Version};
 
 /// Most bytes in the versions of one app: a large app keeps fewer.
@@ -48,27 +49,23 @@ pub(super) fn versions_beyond_limits(
 ) -> impl Iterator<Item = Version> {
     // The newest version always stays. If that is a deletion, so does the last definition, which tells whose app it was.
     let n_always_kept = if service.definition().is_none() { 2 } else { 1 };
-    // The old version that keeps running while the newest cannot take over yet.
-    let fallback = service.definition().and_then(|it| it.progress.fallback);
     let mut bytes = 0;
     let newest_first = service.history.iter().rev().enumerate();
     newest_first.filter_map(move |(n_newer, (version, revision))| {
         bytes += revision.definition().map_or(0, |it| it.bytes);
-        let is_deletion_with_volumes =
-            || revision.definition().is_none() && has_volumes_to_destroy(service, *version);
-        let is_fallback = fallback.is_some_and(|it| it.version == *version);
-        let is_kept_for_rollback = service.rollback_target.is_some_and(|it| it <= *version);
-        let is_needed = n_newer < n_always_kept
-            || is_deletion_with_volumes()
-            || is_fallback
-            || is_kept_for_rollback;
         let exceeds_limits = n_newer >= versions_max || bytes > HISTORY_BYTES_MAX;
-        if exceeds_limits && !is_needed {
-            Some(*version)
-        } else {
-            None
-        }
+        let is_kept = n_newer < n_always_kept || is_still_needed(service, *version, revision);
+        (exceeds_limits && !is_kept).then_some(*version)
     })
+}
+
+fn is_still_needed(service: &Service, version: Version, revision: &Revision) -> bool {
+    let is_deletion = revision.definition().is_none();
+    // The old version that keeps running while the newest cannot take over yet.
+    let fallback = service.definition().and_then(|it| it.progress.fallback);
+    (is_deletion && has_volumes_to_destroy(service, version))
+        || fallback.is_some_and(|it| it.version == version)
+        || service.rollback_target.is_some_and(|it| it <= version)
 }
 
 /// Whether a volume still exists that this deletion of the app destroys.

@@ -5,7 +5,7 @@
 
 use super::Draft;
 use crate::progress::CanaryPhase;
-use crate::{Error, PathId};
+use crate::{Definition, Error, PathId, Service};
 
 impl Draft<'_> {
     pub(super) fn promote(&mut self, id: &PathId) -> Result<(), Error> {
@@ -19,29 +19,15 @@ impl Draft<'_> {
         let Some(phase) = definition.progress.canary else {
             return refuse("no upgrade of it is at a canary".to_owned());
         };
-        if let Some(reason) = service.hold_reason() {
+        if let Some(reason) = promotion_obstacle(service, definition, self.context.force) {
             return refuse(reason);
-        }
-        // Its dependencies and its `beforeDeploy` come before the canary.
-        if definition.awaits_dependencies_or_before_deploy()
-            && let Some(reason) = service.gate_message()
-        {
-            return refuse(reason);
-        }
-        let n_serving = service.counts().up_to_date;
-        // `n_canaries()` is capped by the app's instance count, and may be 0. Without `force`, at least one new
-        // instance must serve.
-        let n_canaries = definition.app.n_canaries().max(1);
-        if n_serving < n_canaries as usize && !self.context.force {
-            return refuse(format!(
-                "{n_serving} of its {n_canaries} canary instance(s) serve; wait for them, or use force"
-            ));
         }
         let mut progress = definition.progress.with_canary(None, self.context.now);
         // A forced promotion may come before any new instance serves. In that case the old version remains the
         // fallback, provided that it was serving when the upgrade began. In all other cases the fallback ends with this
         // write, which saves the engine a write of its own.
-        let is_new_version_unproven = phase == CanaryPhase::Starting && n_serving == 0;
+        let is_new_version_unproven =
+            phase == CanaryPhase::Starting && service.counts().up_to_date == 0;
         let has_old_version_served = progress.fallback.is_some_and(|it| it.has_served);
         let keeps_fallback = is_new_version_unproven && has_old_version_served;
         if !keeps_fallback {
@@ -53,4 +39,26 @@ impl Draft<'_> {
             .extend(service.progress_write(&self.catalog.state, progress));
         Ok(())
     }
+}
+
+fn promotion_obstacle(service: &Service, definition: &Definition, force: bool) -> Option<String> {
+    if let Some(reason) = service.hold_reason() {
+        return Some(reason);
+    }
+    // Its dependencies and its `beforeDeploy` come before the canary.
+    if definition.awaits_dependencies_or_before_deploy()
+        && let Some(reason) = service.gate_message()
+    {
+        return Some(reason);
+    }
+    let n_serving = service.counts().up_to_date;
+    // `n_canaries()` is capped by the app's instance count, and may be 0. Without `force`, at least one new
+    // instance must serve.
+    let n_canaries = definition.app.n_canaries().max(1);
+    if n_serving < n_canaries as usize && !force {
+        return Some(format!(
+            "{n_serving} of its {n_canaries} canary instance(s) serve; wait for them, or use force"
+        ));
+    }
+    None
 }

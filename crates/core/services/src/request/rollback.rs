@@ -6,7 +6,7 @@
 use regency_api::short_id;
 
 use super::draft::Draft;
-use crate::{Definition, Deployment, Error, Version};
+use crate::{AppChange, Definition, Deployment, Error, Version};
 
 impl<'a> Draft<'a> {
     pub(super) fn cancel(&mut self, id: &str) -> Result<(), Error> {
@@ -32,29 +32,32 @@ impl<'a> Draft<'a> {
             ),
         )?;
         for change in deployment.own_changes() {
-            if change.undo_would_return_to_backup(self.catalog) {
-                return Err(Error::Conflict(format!(
-                    "undoing this deployment would return {} to the restored backup, which may be older than its data; \
-                     remove an app, or change it with force, such as by 'regency service rollback APP --to VERSION --force'",
-                    change.app
-                )));
-            }
-            let Some(version) = change.before else {
-                // The deployment created this app.
-                self.delete(&change.app)?;
-                continue;
-            };
-            let before = self
-                .catalog
-                .services
-                .get(&change.app)
-                .and_then(|it| it.version(version));
-            self.return_to_version(before.ok_or_else(|| Error::unknown("Version", version))?)?;
+            self.undo_change(change)?;
         }
         for (id, before) in &deployment.groups {
             self.set_group(id, before.clone())?;
         }
         Ok(())
+    }
+
+    fn undo_change(&mut self, change: &AppChange) -> Result<(), Error> {
+        if change.undo_would_return_to_backup(self.catalog) {
+            return Err(Error::Conflict(format!(
+                "undoing this deployment would return {} to the restored backup, which may be older than its data; \
+                 remove an app, or change it with force, such as by 'regency service rollback APP --to VERSION --force'",
+                change.app
+            )));
+        }
+        let Some(version) = change.before else {
+            // The deployment created this app.
+            return self.delete(&change.app);
+        };
+        let before = self
+            .catalog
+            .services
+            .get(&change.app)
+            .and_then(|it| it.version(version));
+        self.return_to_version(before.ok_or_else(|| Error::unknown("Version", version))?)
     }
 
     /// Returns to an earlier version, with the instances and volumes that are left of it.

@@ -8,17 +8,14 @@ use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::stable_ports::{PortTable, role_of_missing_app};
 
 use super::Draft;
+use crate::app::App;
 use crate::{Definition, Error, PathId};
 
 impl Draft<'_> {
     /// Binds the upstreams of all definitions in the request, and returns the writes to the table of stable ports. This
     /// is the last step of a request, because the same request may also define a called app.
-    ///
-    /// A stable port is tied to the role of the called app. Otherwise another team could receive the connections by
-    /// creating an app with the same id.
     pub(super) fn bind_upstreams(&mut self) -> Result<Vec<DocumentWrite>, Error> {
         let state = &self.catalog.newest_state;
-        let rights = self.context.rights;
         // Reading the table decodes the documents of all ports, so it is put off until a definition needs it.
         let mut table = None;
         // One result for each definition. They are stored in a second loop, because the first one reads `self.apps`.
@@ -29,21 +26,12 @@ impl Draft<'_> {
                 bound.push(upstreams);
                 continue;
             }
-            // If the called app does not exist, an upstream that was bound before keeps its role. A new upstream gets
-            // the role of the calling app if the cluster has ACLs, and no role yet otherwise.
-            let bound_before = self.catalog.definition(&app.id).map(|it| &it.upstreams);
-            let calling_role = rights.has_acls().then_some(app.role.as_str());
-            let role_of_target = |target: &str| {
-                self.role_of(target).unwrap_or_else(|| {
-                    role_of_missing_app(state, target, bound_before, calling_role)
-                })
-            };
             let table = table.get_or_insert_with(|| PortTable::read(state));
             bound.push(table.bind(
                 &app.upstreams,
                 self.context.stable_ports,
-                rights.principal(),
-                role_of_target,
+                self.context.rights.principal(),
+                |target| self.role_of_target(app, target),
             )?);
         }
         for (definition, upstreams) in self.apps.values_mut().flatten().zip(bound) {
@@ -65,6 +53,25 @@ impl Draft<'_> {
             .map(|it| &it.upstreams)
             .or_else(|| Some(&instance()?.labels.upstreams))
             .cloned()
+    }
+
+    /// The role to which the stable port of `target` is tied. Without one, another team could receive the connections by
+    /// creating an app with the same id.
+    fn role_of_target(&self, caller: &App, target: &str) -> String {
+        if let Some(role) = self.role_of(target) {
+            return role;
+        }
+        // The called app does not exist. An upstream that was bound before keeps its role. A new upstream gets the role
+        // of the calling app if the cluster has ACLs, and no role yet otherwise.
+        let bound_before = self.catalog.definition(&caller.id).map(|it| &it.upstreams);
+        let has_acls = self.context.rights.has_acls();
+        let calling_role = has_acls.then_some(caller.role.as_str());
+        role_of_missing_app(
+            &self.catalog.newest_state,
+            target,
+            bound_before,
+            calling_role,
+        )
     }
 
     /// The role of an app as the request defines it, or else as it is stored.
