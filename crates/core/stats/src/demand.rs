@@ -87,33 +87,8 @@ impl Demand {
             return;
         };
         let demand = self.frameworks.entry(after.id.clone()).or_default();
-        for role in after
-            .spec
-            .roles
-            .iter()
-            .filter(|role| wants_offers(after, role))
-        {
-            match demand.roles.get_mut(role) {
-                Some(role_demand) => role_demand.start_wait(after, role, now),
-                None => {
-                    let waiting_since = Some(now);
-                    let new = RoleDemand {
-                        n_offers: 0,
-                        waiting_since,
-                    };
-                    demand.roles.insert(role.clone(), new);
-                }
-            }
-        }
-        demand.roles.retain(|role, role_demand| {
-            if !wants_offers(after, role) {
-                role_demand.waiting_since = None;
-            }
-            role_demand.waiting_since.is_some() || role_demand.n_offers > 0
-        });
-        if demand.roles.is_empty() {
-            demand.decline_streak = None;
-        }
+        demand.start_waits(after, now);
+        demand.end_unwanted_waits(after);
     }
 
     pub(crate) fn record_offer(&mut self, offer: &Arc<Offer>) {
@@ -189,6 +164,37 @@ impl Demand {
             .map(|(id, _)| id)
             .filter(|id| long_waiting.iter().any(|other| other != id))
             .collect()
+    }
+}
+
+impl FrameworkDemand {
+    fn start_waits(&mut self, framework: &Framework, now: ClusterTime) {
+        let roles = framework.spec.roles.iter();
+        for role in roles.filter(|role| wants_offers(framework, role)) {
+            match self.roles.get_mut(role) {
+                Some(role_demand) => role_demand.start_wait(framework, role, now),
+                None => {
+                    let waiting_since = Some(now);
+                    let new = RoleDemand {
+                        n_offers: 0,
+                        waiting_since,
+                    };
+                    self.roles.insert(role.clone(), new);
+                }
+            }
+        }
+    }
+
+    fn end_unwanted_waits(&mut self, framework: &Framework) {
+        self.roles.retain(|role, role_demand| {
+            if !wants_offers(framework, role) {
+                role_demand.waiting_since = None;
+            }
+            role_demand.waiting_since.is_some() || role_demand.n_offers > 0
+        });
+        if self.roles.is_empty() {
+            self.decline_streak = None;
+        }
     }
 }
 

@@ -160,27 +160,16 @@ impl Roles {
             .iter()
             .filter(|(name, _)| !excluded_resources.contains(*name));
         let total: Quantities = counted.map(|(n, amount)| (n.to_owned(), amount)).collect();
-        let share = |held: &Quantities, weight| dominant_share(held, &total, weight);
         let mut roles: Vec<RankedRole<'_>> = self
             .all
             .iter()
             .map(|(name, role)| RankedRole {
                 name,
                 role,
-                share: share(&role.used_and_offered(), role.weight()),
+                share: role.share_of(&total),
             })
             .collect();
-        let has_rest = roles.len() > max;
-        // A real role named `other` sorts last and joins the rest, so that the name appears once.
-        let sorts_last = |name: &str| has_rest && name == OTHER_ROLES;
-        roles.sort_by(|a, b| {
-            let largest_first = b.share.total_cmp(&a.share);
-            sorts_last(a.name)
-                .cmp(&sorts_last(b.name))
-                .then(largest_first)
-                .then(a.name.cmp(b.name))
-        });
-        let rest = roles.split_off(max.min(roles.len()));
+        let rest = keep_largest(&mut roles, max);
         let mut listed_roles: Vec<RoleStats> = roles
             .into_iter()
             .map(|RankedRole { name, role, share }| {
@@ -190,11 +179,25 @@ impl Roles {
             .collect();
         if !rest.is_empty() {
             let (sum, waited) = aggregate(&rest, waiting);
-            let share = share(&sum.used_and_offered(), sum.weight());
-            listed_roles.push(sum.to_stats(OTHER_ROLES, share, waited));
+            listed_roles.push(sum.to_stats(OTHER_ROLES, sum.share_of(&total), waited));
         }
         listed_roles
     }
+}
+
+/// Keeps the `max` roles with the largest shares, the largest first, and returns the rest.
+fn keep_largest<'a>(roles: &mut Vec<RankedRole<'a>>, max: usize) -> Vec<RankedRole<'a>> {
+    let has_rest = roles.len() > max;
+    // A real role named `other` sorts last and joins the rest, so that the name appears once.
+    let sorts_last = |name: &str| has_rest && name == OTHER_ROLES;
+    roles.sort_by(|a, b| {
+        let largest_first = b.share.total_cmp(&a.share);
+        sorts_last(a.name)
+            .cmp(&sorts_last(b.name))
+            .then(largest_first)
+            .then(a.name.cmp(b.name))
+    });
+    roles.split_off(max.min(roles.len()))
 }
 
 /// Several roles as one, and the longest wait among them. The resources of a role are skipped if
@@ -226,6 +229,10 @@ fn aggregate(roles: &[RankedRole<'_>], waiting: &BTreeMap<&str, DurationMs>) -> 
 }
 
 impl Role {
+    fn share_of(&self, total: &Quantities) -> f64 {
+        dominant_share(&self.used_and_offered(), total, self.weight())
+    }
+
     /// Returns the role's allocation as the allocator counts it.
     fn used_and_offered(&self) -> Quantities {
         let mut held = self.used.clone();

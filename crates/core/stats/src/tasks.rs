@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use regency_state::model::Task;
 use regency_state::{Difference, State};
-use regency_types::{TaskKey, TaskState};
+use regency_types::{ClusterTime, TaskKey, TaskState};
 
 use crate::ages::Ages;
 
@@ -35,45 +35,49 @@ impl Tasks {
         change: Difference<'_, Task>,
         new_state: &State,
     ) -> Option<TaskState> {
-        let Difference {
-            before,
-            after: current,
-        } = change;
-        if let Some(task) = current {
+        self.follow_counts(change);
+        self.follow_unacked(change, new_state.now());
+        final_state_if_just_ended(change, new_state)
+    }
+
+    fn follow_counts(&mut self, change: Difference<'_, Task>) {
+        if let Some(task) = change.after {
             *self.by_state.entry(task.state).or_default() += 1;
         }
-        if let Some(task) = before {
+        if let Some(task) = change.before {
             let count = self.by_state.entry(task.state).or_default();
             *count -= 1;
             if *count == 0 {
                 self.by_state.remove(&task.state);
             }
         }
+    }
 
-        // The age belongs to one status update, so it starts again when another update becomes the unacknowledged one.
+    /// The age belongs to one status update, so it starts again when another update becomes the unacknowledged one.
+    fn follow_unacked(&mut self, change: Difference<'_, Task>, now: ClusterTime) {
         let uuid = |task: Option<&Arc<Task>>| {
             let unacked = task.and_then(|task| task.unacked.as_ref());
             unacked.map(|update| update.uuid)
         };
-        let old_unacked = uuid(before);
-        let new_unacked = uuid(current);
+        let old_unacked = uuid(change.before);
+        let new_unacked = uuid(change.after);
         if old_unacked != new_unacked
-            && let Some(task) = before.or(current)
+            && let Some(task) = change.before.or(change.after)
         {
             if new_unacked.is_some() {
-                self.unacked.insert(&task.key, new_state.now());
+                self.unacked.insert(&task.key, now);
             } else {
                 self.unacked.remove(&task.key);
             }
         }
-
-        // The change ended the task if it was live before and is terminal now. The task may already have been removed,
-        // in which case its final state has to be looked up.
-        let previously_live = before.filter(|task| !task.is_terminal())?;
-        let end = match current {
-            Some(current) => Some(current.state),
-            None => new_state.final_state_of(previously_live),
-        };
-        end.filter(|state| state.is_terminal())
     }
+}
+
+fn final_state_if_just_ended(change: Difference<'_, Task>, new_state: &State) -> Option<TaskState> {
+    let previously_live = change.before.filter(|task| !task.is_terminal())?;
+    let end = match change.after {
+        Some(current) => Some(current.state),
+        None => new_state.final_state_of(previously_live),
+    };
+    end.filter(|state| state.is_terminal())
 }
