@@ -35,26 +35,6 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
     let current = deployment
         .current_step(catalog)
         .filter(|_| deployment.end.is_none());
-    let waiting = deployment.waiting_apps(catalog);
-    // Steps order the apps by their dependencies. If each app waits only for its own dependencies, and not for the whole
-    // step before it, an app of a later step may be under way already.
-    let has_started_early = |change: &AppChange| {
-        deployment.apps_await_only_own_dependencies
-            && !waiting.contains_key(&change.app)
-            && !change.is_done(catalog)
-    };
-    let is_current = |change: &&AppChange| {
-        current.is_some_and(|step| {
-            change.step == step || (change.step > step && has_started_early(change))
-        })
-    };
-    let actions = deployment.changes.iter().filter(is_current).map(|change| {
-        let service = catalog.service(&change.app);
-        DeploymentAction {
-            readiness_check_results: Some(service.map(app::readiness).unwrap_or_default()),
-            ..action(change)
-        }
-    });
     let affected: Vec<&AppChange> = match deployment.end {
         // An app that a later deployment has taken over is listed there.
         None => deployment.own_changes().collect(),
@@ -68,11 +48,40 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
         affected_apps: affected.iter().map(|it| it.app.as_str().into()).collect(),
         affected_pods: Vec::new().into(),
         steps: steps(deployment),
-        current_actions: actions.collect(),
+        current_actions: current
+            .map(|step| current_actions(catalog, deployment, step))
+            .unwrap_or_default(),
         current_step: current.map_or(deployment.n_steps(), |step| step + 1),
         total_steps: deployment.n_steps(),
         result: result.map(Into::into)
     })
+}
+
+/// The actions that are under way while the deployment is at `step`.
+fn current_actions<'a>(
+    catalog: &'a Catalog,
+    deployment: &'a Deployment,
+    step: usize,
+) -> Vec<DeploymentAction<'a>> {
+    let waiting = deployment.waiting_apps(catalog);
+    // Steps order the apps by their dependencies. If each app waits only for its own dependencies, and not for the whole
+    // step before it, an app of a later step may be under way already.
+    let has_started_early = |change: &AppChange| {
+        deployment.apps_await_only_own_dependencies
+            && !waiting.contains_key(&change.app)
+            && !change.is_done(catalog)
+    };
+    let is_current = |change: &&AppChange| {
+        change.step == step || (change.step > step && has_started_early(change))
+    };
+    let actions = deployment.changes.iter().filter(is_current).map(|change| {
+        let service = catalog.service(&change.app);
+        DeploymentAction {
+            readiness_check_results: Some(service.map(app::readiness).unwrap_or_default()),
+            ..action(change)
+        }
+    });
+    actions.collect()
 }
 
 /// Its steps, each with its actions.
