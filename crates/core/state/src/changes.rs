@@ -134,100 +134,52 @@ impl State {
     /// kind the order is by id.
     #[must_use]
     pub fn changes_since(&self, before: &Self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        let mut removed_agents = Vec::new();
-        self.agent_changes(before, &mut changes, &mut removed_agents);
-        let mut removed_frameworks = Vec::new();
-        self.framework_changes(before, &mut changes, &mut removed_frameworks);
-        self.task_changes(before, &mut changes);
-        changes.append(&mut removed_frameworks);
-        changes.append(&mut removed_agents);
-        changes
+        let (removed_agents, added_agents): (Vec<_>, Vec<_>) = self
+            .agents_since(before)
+            .filter_map(agent_change)
+            .partition(|change| matches!(change, Change::AgentRemoved(_)));
+        let (removed_frameworks, current_frameworks): (Vec<_>, Vec<_>) = self
+            .frameworks_since(before)
+            .filter_map(framework_change)
+            .partition(|change| matches!(change, Change::FrameworkRemoved(_)));
+        let (added_tasks, updated_tasks): (Vec<_>, Vec<_>) = self
+            .tasks_since(before)
+            .filter_map(|task| self.task_change(task))
+            .partition(|change| matches!(change, Change::TaskAdded(_)));
+        let in_order = [
+            added_agents,
+            current_frameworks,
+            added_tasks,
+            updated_tasks,
+            removed_frameworks,
+            removed_agents,
+        ];
+        in_order.into_iter().flatten().collect()
     }
 
-    fn agent_changes(
-        &self,
-        before: &Self,
-        changes: &mut Vec<Change>,
-        removed_agents: &mut Vec<Change>,
-    ) {
-        for Difference { before, after } in self.agents_since(before) {
-            let old = before.filter(|agent| agent.is_registered());
-            let new = after.filter(|agent| agent.is_registered());
-            match (old, new) {
-                (None, Some(new)) => changes.push(Change::AgentAdded(Arc::clone(new))),
-                (Some(old), Some(new)) if old.spec != new.spec => {
-                    changes.push(Change::AgentAdded(Arc::clone(new)));
-                }
-                (Some(old), None) => removed_agents.push(Change::AgentRemoved(old.id.clone())),
-                _ => {}
+    fn task_change(&self, task: Difference<'_, Task>) -> Option<Change> {
+        match (task.before, task.after) {
+            (Some(old), Some(new)) if old.generation == new.generation => {
+                has_new_state_or_status(old, new).then(|| Change::TaskUpdated {
+                    before: Arc::clone(old),
+                    after: Arc::clone(new),
+                })
             }
+            (_, Some(new)) => Some(Change::TaskAdded(Arc::clone(new))),
+            (Some(old), None) => self.update_at_completion(old),
+            (None, None) => None,
         }
     }
 
-    fn framework_changes(
-        &self,
-        before: &Self,
-        changes: &mut Vec<Change>,
-        removed_frameworks: &mut Vec<Change>,
-    ) {
-        for item in before.frameworks.diff(&self.frameworks) {
-            match item {
-                DiffItem::Add(_, new) => changes.push(Change::FrameworkAdded(Arc::clone(new))),
-                DiffItem::Remove(_, old) => {
-                    removed_frameworks.push(Change::FrameworkRemoved(Arc::clone(old)));
-                }
-                DiffItem::Update {
-                    old: (_, old),
-                    new: (_, new),
-                } => {
-                    let has_new_description =
-                        old.spec != new.spec || old.description_version != new.description_version;
-                    let has_subscription_changed =
-                        old.stream() != new.stream() || old.reregistered != new.reregistered;
-                    if has_new_description || has_subscription_changed {
-                        changes.push(Change::FrameworkUpdated(Arc::clone(new)));
-                    }
-                }
-            }
-        }
-    }
-
-    fn task_changes(&self, before: &Self, changes: &mut Vec<Change>) {
-        let mut updates = Vec::new();
-        for item in before.tasks.diff(&self.tasks) {
-            match item {
-                DiffItem::Add(_, new) => changes.push(Change::TaskAdded(Arc::clone(new))),
-                DiffItem::Update {
-                    old: (_, old),
-                    new: (_, new),
-                } => {
-                    if old.generation != new.generation {
-                        changes.push(Change::TaskAdded(Arc::clone(new)));
-                    } else if has_new_state_or_status(old, new) {
-                        updates.push((old, Arc::clone(new)));
-                    }
-                }
-                DiffItem::Remove(_, old) => {
-                    // Both statuses are compacted, so that compaction alone is no update.
-                    let is_updated = |kept: &Arc<Task>| {
-                        old.state != kept.state
-                            || compact_status(&old.status) != compact_status(&kept.status)
-                    };
-                    if let Some(kept) = self.find_completed_task(old).filter(is_updated) {
-                        updates.push((old, kept));
-                    }
-                }
-            }
-        }
-        changes.extend(
-            updates
-                .into_iter()
-                .map(|(before, after)| Change::TaskUpdated {
-                    before: Arc::clone(before),
-                    after,
-                }),
-        );
+    fn update_at_completion(&self, old: &Arc<Task>) -> Option<Change> {
+        let kept = self.find_completed_task(old)?;
+        // Both statuses are compacted, so that compaction alone is no update.
+        let is_updated =
+            old.state != kept.state || compact_status(&old.status) != compact_status(&kept.status);
+        is_updated.then(|| Change::TaskUpdated {
+            before: Arc::clone(old),
+            after: kept,
+        })
     }
 
     /// Looks up a task of an earlier state in its framework's history of completed tasks.
@@ -259,6 +211,33 @@ impl State {
             state: TaskState::Killed,
             ..task.clone()
         }))
+    }
+}
+
+fn agent_change(agent: Difference<'_, Agent>) -> Option<Change> {
+    let old = agent.before.filter(|agent| agent.is_registered());
+    let new = agent.after.filter(|agent| agent.is_registered());
+    match (old, new) {
+        (Some(old), Some(new)) if old.spec == new.spec => None,
+        (_, Some(new)) => Some(Change::AgentAdded(Arc::clone(new))),
+        (Some(old), None) => Some(Change::AgentRemoved(old.id.clone())),
+        (None, None) => None,
+    }
+}
+
+fn framework_change(framework: Difference<'_, Framework>) -> Option<Change> {
+    match (framework.before, framework.after) {
+        (Some(old), Some(new)) => {
+            let has_new_description =
+                old.spec != new.spec || old.description_version != new.description_version;
+            let has_subscription_changed =
+                old.stream() != new.stream() || old.reregistered != new.reregistered;
+            (has_new_description || has_subscription_changed)
+                .then(|| Change::FrameworkUpdated(Arc::clone(new)))
+        }
+        (None, Some(new)) => Some(Change::FrameworkAdded(Arc::clone(new))),
+        (Some(old), None) => Some(Change::FrameworkRemoved(Arc::clone(old))),
+        (None, None) => None,
     }
 }
 

@@ -96,11 +96,11 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
     drop_queued_volume_destructions(state, command);
     raise_generation_counter(state, command);
     for recovered in &command.unknown_frameworks {
-        framework::add_recovered(state, recovered);
+        framework::subscription::add_recovered(state, recovered);
     }
     complete_superseded_launches(state, command);
     inventory::mark_unlisted_tasks_lost(state, &agent, command.tasks.iter(), &mut effects);
-    executor::remove_unlisted(
+    executor::resync::remove_unlisted(
         state,
         &agent,
         &command.executors,

@@ -222,30 +222,7 @@ fn offer_claim(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Res
         .collect();
     let mut offers = Vec::new();
     for (agent, resources) in unoffered_parts {
-        let is_available = state
-            .agent(&agent)
-            .is_some_and(|record| record.is_active() && record.available().contains(&resources));
-        if !is_available {
-            return Err(Refusal::ResourcesInUse(format!(
-                "the claim of {owner} on agent {agent}"
-            )));
-        }
-        let id = OfferId(state.counters.offer);
-        state.counters.offer += 1;
-        claim
-            .parts
-            .entry(agent.clone())
-            .and_modify(|part| part.offer = Some(id));
-        state.insert_offer(Offer {
-            id,
-            framework: claim.framework.clone(),
-            role: claim.role.clone(),
-            agent,
-            resources,
-            deadline: Some(state.now + bounds::CLAIM_OFFER_LIFE),
-            created_at: state.wall,
-        });
-        offers.push(id);
+        offers.push(offer_part(state, owner, &mut claim, agent, resources)?);
     }
     check_pool_limits(state, owner, &claim)?;
     let framework = claim.framework.clone();
@@ -254,6 +231,40 @@ fn offer_claim(state: &mut State, owner: &str, effects: &mut Vec<Effect>) -> Res
     }
     state.claims.insert(owner.to_owned(), Arc::new(claim));
     Ok(())
+}
+
+/// Offers the part on one agent, and records the offer in `claim`.
+fn offer_part(
+    state: &mut State,
+    owner: &str,
+    claim: &mut Claim,
+    agent: AgentId,
+    resources: Resources,
+) -> Result<OfferId, Refusal> {
+    let is_available = state
+        .agent(&agent)
+        .is_some_and(|record| record.is_active() && record.available().contains(&resources));
+    if !is_available {
+        return Err(Refusal::ResourcesInUse(format!(
+            "the claim of {owner} on agent {agent}"
+        )));
+    }
+    let id = OfferId(state.counters.offer);
+    state.counters.offer += 1;
+    claim
+        .parts
+        .entry(agent.clone())
+        .and_modify(|part| part.offer = Some(id));
+    state.insert_offer(Offer {
+        id,
+        framework: claim.framework.clone(),
+        role: claim.role.clone(),
+        agent,
+        resources,
+        deadline: Some(state.now + bounds::CLAIM_OFFER_LIFE),
+        created_at: state.wall,
+    });
+    Ok(id)
 }
 
 /// Refuses if the pool's consumption and offers, including those of the claim, exceed its limit of a claimed resource.

@@ -36,27 +36,29 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    let mut effects = Vec::new();
-    if agent.awaits_inventory {
-        // Omitted tasks end first, to free their resources for the tasks launched after them.
-        let listed = command.tasks.iter().map(|task| &task.report);
-        mark_unlisted_tasks_lost(state, &agent, listed, &mut effects);
-        if let Some(agent) = state.agent_mut(&command.agent) {
-            agent.awaits_inventory = command.continues_in_next_entry;
-            // The inventory shows that the agent is in contact, so it no longer counts as silent.
-            agent.suspect_since = None;
-            if !command.continues_in_next_entry {
-                // The complete inventory covers all reports that the agent has numbered so far.
-                agent.report_seq = agent.report_seq.max(command.report_seq);
-            }
-        }
-        adopt_listed_tasks(state, command, &mut effects);
-        drain::drain_adopted_tasks(state, &command.agent, &mut effects);
-        effects.push(Effect::SyncAgent {
-            agent: command.agent.clone(),
-        });
-        effects.push(Effect::WakeAllocator);
+    if !agent.awaits_inventory {
+        let report_seq = agent.report_seq;
+        return ApplyResult::ok(Outcome::ReportsApplied { report_seq }, Vec::new());
     }
+    let mut effects = Vec::new();
+    // Omitted tasks end first, to free their resources for the tasks launched after them.
+    let listed = command.tasks.iter().map(|task| &task.report);
+    mark_unlisted_tasks_lost(state, &agent, listed, &mut effects);
+    if let Some(agent) = state.agent_mut(&command.agent) {
+        agent.awaits_inventory = command.continues_in_next_entry;
+        // The inventory shows that the agent is in contact, so it no longer counts as silent.
+        agent.suspect_since = None;
+        if !command.continues_in_next_entry {
+            // The complete inventory covers all reports that the agent has numbered so far.
+            agent.report_seq = agent.report_seq.max(command.report_seq);
+        }
+    }
+    adopt_listed_tasks(state, command, &mut effects);
+    drain::drain_adopted_tasks(state, &command.agent, &mut effects);
+    effects.push(Effect::SyncAgent {
+        agent: command.agent.clone(),
+    });
+    effects.push(Effect::WakeAllocator);
     let report_seq = state.agents.get(&command.agent).map_or(0, |a| a.report_seq);
     ApplyResult::ok(Outcome::ReportsApplied { report_seq }, effects)
 }

@@ -12,21 +12,19 @@ use regency_types::{AgentId, FrameworkId, OfferId, OperationId, OperationKey};
 
 use crate::applied::ApplyResult;
 use crate::bounds;
-use crate::command::{
-    AcknowledgeOperation, ApplyOperation, ConversionSpec, Feedback, ResourceOperation,
-};
+use crate::command::{AcknowledgeOperation, ConversionSpec, Feedback, ResourceOperation};
 use crate::commands::accept::cx::AcceptCx;
 use crate::commands::offer::rescind_offer;
 use crate::effect::Effect;
-use crate::level::FEATURE_LEVEL_ORPHANS;
 use crate::model::{
-    Agent, AgentCommand, FinishedOperation, Framework, Offer, OperationKind, OperationOutcome,
+    AgentCommand, FinishedOperation, Framework, Offer, OperationKind, OperationOutcome,
     RefusedOperation,
 };
 use crate::outcome::Refusal;
 use crate::state::State;
 
 pub(crate) mod conversion;
+pub(crate) mod operator;
 
 use conversion::{Requester, conversion_of};
 
@@ -99,14 +97,7 @@ fn apply_for_framework(
     convert_agent_resources(state, &agent, operation, &conversion)?;
     // Other frameworks may hold offers with the shared resources; these are rescinded, as in Mesos.
     rescind_offers_of_shared(state, &agent, &conversion.consumed, &mut cx.effects);
-    // The offers may contain several copies of a shared volume, so some may be left after the subtraction above. They
-    // are removed too; otherwise a later operation of this call could use a volume that was already consumed.
-    cx.remaining = unconsumed.filter(|entry| {
-        let has_same_key = |consumed: &Resource| consumed.key == entry.key;
-        let is_copy_of_consumed =
-            entry.key.shared && conversion.consumed.entries().iter().any(has_same_key);
-        !is_copy_of_consumed
-    });
+    cx.remaining = without_shared_copies(&unconsumed, &conversion.consumed);
     cx.converted += &conversion.converted;
     // As in Mesos, later operations of the call cannot use a resized volume.
     let is_resize = matches!(
@@ -117,6 +108,12 @@ fn apply_for_framework(
         cx.remaining += conversion.converted;
     }
     Ok(())
+}
+
+/// Offers may contain several copies of a shared volume. Once one is consumed, later operations must not use the others.
+fn without_shared_copies(offered: &Resources, consumed: &Resources) -> Resources {
+    let is_consumed = |entry: &Resource| consumed.entries().iter().any(|it| it.key == entry.key);
+    offered.filter(|entry| !(entry.key.shared && is_consumed(entry)))
 }
 
 /// Whether `resources` contain any of the shared resources in `consumed`.
@@ -149,14 +146,11 @@ fn rescind_offers_of_shared(
 }
 
 /// Checks that feedback can be sent under the operation id that the framework gave.
-///
-/// Returns the key of the operation, but stores nothing. If the operation succeeds, `report_finished` builds the same
-/// key and stores the result under it.
 fn check_feedback(
     state: &State,
     framework: &FrameworkId,
     feedback: &Feedback,
-) -> Result<OperationKey, OperationError> {
+) -> Result<(), OperationError> {
     let id = OperationId::new(&feedback.id)
         .map_err(|error| OperationError(format!("Operation has an invalid ID: {error}")))?;
     let key = OperationKey {
@@ -175,7 +169,7 @@ fn check_feedback(
             "the framework has {waiting} unacknowledged operations, as many as it may have"
         )));
     }
-    Ok(key)
+    Ok(())
 }
 
 /// The kind of an operation; `None` for an invalid operation whose log entry does not record the kind.
@@ -278,84 +272,6 @@ fn convert_agent_resources(
     }
     state.update_agent(id, |agent| agent.total = total);
     Ok(())
-}
-
-/// Applies an operator's operation to unused resources of an agent. Rescinds as many offers as necessary, as in Mesos.
-pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) -> ApplyResult {
-    let Some(agent) = state.agents.get(&command.agent).cloned() else {
-        return Refusal::AgentUnknown(command.agent.clone()).into();
-    };
-    if !agent.is_registered() {
-        return Refusal::AgentUnknown(command.agent.clone()).into();
-    }
-    if agent.awaits_inventory && state.feature_level() >= FEATURE_LEVEL_ORPHANS {
-        // After a restore, the agent has yet to send its inventory, the list of what it really has. From this feature
-        // level on, that list replaces its reservations and volumes, which would undo the operation.
-        let message = format!(
-            "agent {} has not reported its volumes since the restore; try again when it has",
-            agent.id
-        );
-        return Refusal::ResourcesInUse(message).into();
-    }
-    let requester = Requester::Operator {
-        principal: command.principal.as_deref(),
-    };
-    let conversion = match conversion_of(&command.operation, &requester, &agent.total) {
-        Ok(conversion) => conversion,
-        Err(OperationError(message)) => return Refusal::OperationInvalid(message).into(),
-    };
-    let unused = agent.total.without_used(&agent.allocated);
-    if let Err(shortage) = unused.and_then(|unused| unused.checked_sub(&conversion.consumed)) {
-        return Refusal::ResourcesInUse(shortage.to_string()).into();
-    }
-    if overlap_in_shared(&agent.allocated, &conversion.consumed) {
-        return Refusal::ResourcesInUse(conversion.consumed.to_string()).into();
-    }
-    let before = state.clone();
-    let mut effects = Vec::new();
-    rescind_until_free(state, &agent, &conversion.consumed, &mut effects);
-    if let Err(OperationError(message)) =
-        convert_agent_resources(state, &command.agent, &command.operation, &conversion)
-    {
-        // A refused operation must have no effect, so the rescinded offers are put back.
-        *state = before;
-        return Refusal::OperationInvalid(message).into();
-    }
-    effects.push(Effect::SyncAgent {
-        agent: command.agent.clone(),
-    });
-    effects.push(Effect::WakeAllocator);
-    ApplyResult {
-        operations: vec![OperationOutcome {
-            kind: Some((&command.operation).into()),
-            finished: true,
-        }],
-        ..ApplyResult::done(effects)
-    }
-}
-
-/// Rescinds the agent's offers that overlap with `needed`, oldest first, until `needed` is free.
-fn rescind_until_free(
-    state: &mut State,
-    agent: &Agent,
-    needed: &Resources,
-    effects: &mut Vec<Effect>,
-) {
-    for offer in &agent.offers {
-        let is_free = state.agents.get(&agent.id).is_some_and(|a| {
-            a.unused_and_unoffered().contains(needed) && !overlap_in_shared(&a.offered, needed)
-        });
-        if is_free {
-            break;
-        }
-        let overlaps = state
-            .offers
-            .get(offer)
-            .is_some_and(|o| o.resources.shares_any(needed));
-        if overlaps {
-            rescind_offer(state, *offer, effects);
-        }
-    }
 }
 
 /// Handles a framework's acknowledgement of a finished operation, whose id may then be reused.

@@ -25,7 +25,7 @@ use crate::command::{ApplyReports, ReportedUpdate, ResyncAgent, TaskReport};
 use crate::commands::agent::{agent_with_epoch, mark_task_lost};
 use crate::commands::outbox;
 use crate::effect::Effect;
-use crate::model::{AgentCommand, StatusReason, Task, UnackedUpdate};
+use crate::model::{Agent, AgentCommand, StatusReason, Task, UnackedUpdate};
 use crate::outcome::Outcome;
 use crate::state::State;
 
@@ -83,27 +83,10 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
         agent.suspect_since = None;
         agent.report_seq = agent.report_seq.max(command.report_seq);
     }
-    let mut listed_launches = BTreeSet::new();
     for report in &command.tasks {
-        listed_launches.insert((report.task.clone(), report.generation));
         apply_task_report(state, &command.agent, report, &mut effects);
     }
-    for key in &agent_before_resync.tasks {
-        let Some(task) = state.tasks.get(key).cloned() else {
-            continue;
-        };
-        let has_received_launch = task.launch_seq <= command.command_seq;
-        if !has_received_launch || listed_launches.contains(&(key.clone(), task.generation)) {
-            continue;
-        }
-        mark_task_lost(
-            state,
-            key,
-            StatusReason::Reconciliation,
-            "The agent does not know the task any more",
-            &mut effects,
-        );
-    }
+    mark_vanished_tasks_lost(state, &agent_before_resync, command, &mut effects);
     effects.push(Effect::SyncAgent {
         agent: command.agent.clone(),
     });
@@ -112,6 +95,37 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
     });
     let report_seq = state.agents.get(&command.agent).map_or(0, |a| a.report_seq);
     ApplyResult::ok(Outcome::ReportsApplied { report_seq }, effects)
+}
+
+/// If the agent has checkpointed the commands up to 5, an unlisted task with `launch_seq` 5 has vanished, and one with 6
+/// has yet to start.
+fn mark_vanished_tasks_lost(
+    state: &mut State,
+    agent: &Agent,
+    command: &ResyncAgent,
+    effects: &mut Vec<Effect>,
+) {
+    let listed_launches: BTreeSet<_> = command
+        .tasks
+        .iter()
+        .map(|report| (&report.task, report.generation))
+        .collect();
+    for key in &agent.tasks {
+        let Some(task) = state.tasks.get(key).cloned() else {
+            continue;
+        };
+        let has_received_launch = task.launch_seq <= command.command_seq;
+        if !has_received_launch || listed_launches.contains(&(key, task.generation)) {
+            continue;
+        }
+        mark_task_lost(
+            state,
+            key,
+            StatusReason::Reconciliation,
+            "The agent does not know the task any more",
+            effects,
+        );
+    }
 }
 
 /// Applies the report of one task: stores and forwards its pending update, and advances its state.

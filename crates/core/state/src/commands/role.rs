@@ -7,10 +7,12 @@
 //!
 //! The outcome of each handler is the number of rescinded offers.
 
+mod conflicting_offers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regency_resources::{Milli, Quantities, role};
+use regency_resources::{Quantities, role};
 use regency_types::OfferId;
 
 use crate::applied::ApplyResult;
@@ -18,10 +20,9 @@ use crate::bounds;
 use crate::command::{QuotaConfig, RemoveQuota, SetQuota, UpdateQuota, UpdateWeights};
 use crate::commands::offer::rescind_offer;
 use crate::effect::Effect;
-use crate::model::{InvalidRoleConfig, Offer, Quota, RoleConfig, check_weight};
+use crate::model::{InvalidRoleConfig, Quota, RoleConfig, check_weight};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
-use crate::state::role::quota_amounts;
 
 impl From<InvalidRoleConfig> for Refusal {
     fn from(error: InvalidRoleConfig) -> Self {
@@ -88,55 +89,6 @@ pub(crate) fn remove_quota(state: &mut State, command: &RemoveQuota) -> ApplyRes
             quota: Quota::default(),
         }],
     )
-}
-
-/// Sets the weights of roles. If a weight actually changes for a subscribed framework, all offers are rescinded, so
-/// that the next ones follow the new weights (Mesos 1.11).
-///
-/// The initial weights of a new cluster (`only_if_none_set`) are ignored once any weight has been set.
-pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> ApplyResult {
-    for (role, weight) in &command.weights {
-        if let Err(error) = check_weight(role, *weight, state.feature_level()) {
-            return Refusal::from(error).into();
-        }
-    }
-    if command.only_if_none_set
-        && state
-            .role_configs
-            .values()
-            .any(|config| config.weight.is_some())
-    {
-        return ApplyResult::ok(Outcome::Affected { n: 0 }, Vec::new());
-    }
-    let named = command.weights.iter().map(|(role, _)| role.as_str());
-    if let Err(refusal) = check_configured_roles_limit(state, named) {
-        return refusal.into();
-    }
-    let mut changed = BTreeSet::new();
-    for (role, weight) in &command.weights {
-        if state.weight_of(role) != *weight {
-            changed.insert(role.as_str());
-        }
-        configure(state, role, |config| config.weight = Some(*weight));
-    }
-    let is_affected = |subscribed_role: &String| {
-        changed.contains(subscribed_role.as_str())
-            || role::ancestors(subscribed_role).any(|ancestor| changed.contains(ancestor))
-    };
-    let frameworks = state.frameworks.values();
-    let affects_framework = frameworks.flat_map(|f| &f.spec.roles).any(is_affected);
-    let mut effects = Vec::new();
-    if affects_framework {
-        let all: Vec<OfferId> = state.offers.keys().copied().collect();
-        for id in all {
-            rescind_offer(state, id, &mut effects);
-        }
-    }
-    let n = effects.len() as u64;
-    if !changed.is_empty() {
-        effects.push(Effect::WakeAllocator);
-    }
-    ApplyResult::ok(Outcome::Affected { n }, effects)
 }
 
 /// Validates each quota configuration on its own.
@@ -243,14 +195,63 @@ pub(super) fn store_quotas(state: &mut State, configs: &[QuotaConfig]) -> ApplyR
             stored.quota = config.quota.clone();
         });
     }
-    let mut effects = Vec::new();
-    for config in configs {
-        rescind_above_limits(state, config, &mut effects);
-    }
-    rescind_for_guarantees(state, configs, &mut effects);
+    let mut effects = conflicting_offers::rescind(state, configs);
     let n = effects.len() as u64;
     effects.push(Effect::WakeAllocator);
     ApplyResult::ok(Outcome::Affected { n }, effects)
+}
+
+/// Sets the weights of roles. If a weight actually changes for a subscribed framework, all offers are rescinded, so
+/// that the next ones follow the new weights (Mesos 1.11).
+///
+/// The initial weights of a new cluster (`only_if_none_set`) are ignored once any weight has been set.
+pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> ApplyResult {
+    for (role, weight) in &command.weights {
+        if let Err(error) = check_weight(role, *weight, state.feature_level()) {
+            return Refusal::from(error).into();
+        }
+    }
+    if command.only_if_none_set
+        && state
+            .role_configs
+            .values()
+            .any(|config| config.weight.is_some())
+    {
+        return ApplyResult::ok(Outcome::Affected { n: 0 }, Vec::new());
+    }
+    let named = command.weights.iter().map(|(role, _)| role.as_str());
+    if let Err(refusal) = check_configured_roles_limit(state, named) {
+        return refusal.into();
+    }
+    let mut changed = BTreeSet::new();
+    for (role, weight) in &command.weights {
+        if state.weight_of(role) != *weight {
+            changed.insert(role.as_str());
+        }
+        configure(state, role, |config| config.weight = Some(*weight));
+    }
+    let mut effects = Vec::new();
+    if has_framework_within(state, &changed) {
+        let all: Vec<OfferId> = state.offers.keys().copied().collect();
+        for id in all {
+            rescind_offer(state, id, &mut effects);
+        }
+    }
+    let n = effects.len() as u64;
+    if !changed.is_empty() {
+        effects.push(Effect::WakeAllocator);
+    }
+    ApplyResult::ok(Outcome::Affected { n }, effects)
+}
+
+/// Whether a framework has one of `roles`, or a role below one of them.
+fn has_framework_within(state: &State, roles: &BTreeSet<&str>) -> bool {
+    let is_within = |subscribed_role: &String| {
+        roles.contains(subscribed_role.as_str())
+            || role::ancestors(subscribed_role).any(|ancestor| roles.contains(ancestor))
+    };
+    let frameworks = state.frameworks.values();
+    frameworks.flat_map(|f| &f.spec.roles).any(is_within)
 }
 
 /// Changes a role's configuration, and removes it if it becomes empty.
@@ -265,88 +266,6 @@ pub(super) fn configure(state: &mut State, role: &str, change: impl FnOnce(&mut 
     } else {
         state.role_configs.insert(role.to_owned(), Arc::new(config));
     }
-}
-
-/// Rescinds a role's offers, newest first, until its consumption including offers is within its limits. Its consumption
-/// without offers may still exceed limits that were forced.
-fn rescind_above_limits(state: &mut State, config: &QuotaConfig, effects: &mut Vec<Effect>) {
-    if config.quota.limits.is_empty() {
-        return;
-    }
-    let mut consumption = state.consumed_quota(&config.role);
-    let offers: Vec<Arc<Offer>> = state
-        .offers
-        .values()
-        .rev()
-        .filter(|offer| role::top(&offer.role) == config.role)
-        .cloned()
-        .collect();
-    for offer in offers {
-        let consumed_or_offered = consumption.including_offers();
-        let amounts = quota_amounts(&offer.resources);
-        if exceeded_limits(&config.quota, &consumed_or_offered).any(|name| amounts.has(name)) {
-            rescind_offer(state, offer.id, effects);
-            consumption.offered = consumption.offered.less(&amounts);
-        }
-    }
-}
-
-/// Rescinds offers of other roles, newest first, until enough is free for the unmet guarantees, or nothing more can be
-/// rescinded without taking from another guarantee.
-fn rescind_for_guarantees(state: &mut State, configs: &[QuotaConfig], effects: &mut Vec<Effect>) {
-    if configs
-        .iter()
-        .all(|config| config.quota.guarantees.is_empty())
-    {
-        return;
-    }
-    let guarantees: BTreeMap<String, Quantities> = state
-        .role_configs
-        .values()
-        .filter(|config| !config.quota.guarantees.is_empty())
-        .map(|config| (config.role.clone(), config.quota.guarantees.clone()))
-        .collect();
-    let roles = guarantees.keys().map(String::as_str).collect();
-    let mut consumed_or_offered: BTreeMap<&str, Quantities> = state
-        .consumed_quotas(&roles)
-        .into_iter()
-        .map(|(role, consumption)| (role, consumption.including_offers()))
-        .collect();
-    let mut unmet_guarantees = Quantities::new();
-    for (role, guarantee) in &guarantees {
-        unmet_guarantees.add_all(&guarantee.less(&consumed_or_offered[role.as_str()]));
-    }
-    let mut free = free_amounts(state);
-    let offers: Vec<Arc<Offer>> = state.offers.values().rev().cloned().collect();
-    for offer in offers {
-        let amounts = quota_amounts(&offer.resources);
-        let is_still_lacking =
-            |(name, _): (&str, Milli)| free.get(name) < unmet_guarantees.get(name);
-        if !amounts.iter().any(is_still_lacking) {
-            continue;
-        }
-        let role = role::top(&offer.role);
-        if let Some(consumption) = consumed_or_offered.get_mut(role) {
-            let without_offer = consumption.less(&amounts);
-            // `less` stops at zero, so both are empty if the role has enough without this offer.
-            let unmet_with_offer = guarantees[role].less(consumption);
-            let unmet_without_offer = guarantees[role].less(&without_offer);
-            if unmet_without_offer != unmet_with_offer {
-                continue;
-            }
-            *consumption = without_offer;
-        }
-        rescind_offer(state, offer.id, effects);
-        free.add_all(&amounts);
-    }
-}
-
-fn free_amounts(state: &State) -> Quantities {
-    let mut free = Quantities::new();
-    for agent in state.agents.values().filter(|a| a.is_registered()) {
-        free.add_all(&quota_amounts(&agent.unused_and_unoffered()));
-    }
-    free
 }
 
 #[cfg(test)]

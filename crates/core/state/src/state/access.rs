@@ -67,42 +67,12 @@ impl State {
         });
         view.claims = filter_values(&self.claims, |claim| visible.role(&claim.role));
         view.role_configs = filter_values(&self.role_configs, |config| visible.role(&config.role));
-        // A framework lists its tasks, so those lists are filtered too.
-        let with_visible_tasks = |framework: &Framework| {
-            let mut copy = framework.clone();
-            copy.tasks = view
-                .tasks_of(framework)
-                .map(|task| task.key.task.clone())
-                .collect();
-            copy.completed_tasks = framework
-                .completed_tasks
-                .iter()
-                .filter(|task| visible.task(framework, task, self.executor_of(task)))
-                .cloned()
-                .collect();
-            copy
-        };
-        let completed_frameworks = self
-            .completed_frameworks
-            .iter()
-            .filter(|ended| visible.framework(&ended.framework))
-            .map(|ended| CompletedFramework {
-                framework: with_visible_tasks(&ended.framework),
-                unregistered: ended.unregistered,
-            })
-            .map(Arc::new)
-            .collect();
-        let active_frameworks = visible_frameworks
-            .values()
-            .map(|framework| {
-                (
-                    framework.id.clone(),
-                    Arc::new(with_visible_tasks(framework)),
-                )
-            })
-            .collect();
-        view.completed_frameworks = completed_frameworks;
-        view.frameworks = active_frameworks;
+        view.completed_frameworks = self.visible_completed_frameworks(&view, visible);
+        view.frameworks = OrdMap::new();
+        for framework in visible_frameworks.values() {
+            let copy = self.without_hidden_tasks(framework, &view, visible);
+            view.frameworks.insert(copy.id.clone(), Arc::new(copy));
+        }
         // Every agent stays visible, but loses its hidden tasks, executors and reservations.
         for (id, agent) in &self.agents {
             let agent = filter_agent(agent, &visible_frameworks, &view.tasks, visible);
@@ -116,6 +86,43 @@ impl State {
             view.scheduled_machines = OrdMap::new();
         }
         view
+    }
+
+    fn visible_completed_frameworks(
+        &self,
+        view: &Self,
+        visible: &impl Visibility,
+    ) -> Vector<Arc<CompletedFramework>> {
+        self.completed_frameworks
+            .iter()
+            .filter(|ended| visible.framework(&ended.framework))
+            .map(|ended| CompletedFramework {
+                framework: self.without_hidden_tasks(&ended.framework, view, visible),
+                unregistered: ended.unregistered,
+            })
+            .map(Arc::new)
+            .collect()
+    }
+
+    /// Copies a framework for `view`, whose tasks are filtered already.
+    fn without_hidden_tasks(
+        &self,
+        framework: &Framework,
+        view: &Self,
+        visible: &impl Visibility,
+    ) -> Framework {
+        let mut copy = framework.clone();
+        copy.tasks = view
+            .tasks_of(framework)
+            .map(|task| task.key.task.clone())
+            .collect();
+        copy.completed_tasks = framework
+            .completed_tasks
+            .iter()
+            .filter(|task| visible.task(framework, task, self.executor_of(task)))
+            .cloned()
+            .collect();
+        copy
     }
 }
 

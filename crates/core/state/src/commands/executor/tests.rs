@@ -5,7 +5,8 @@ use regency_types::{AgentEpoch, ClusterId, ExecutorId, TaskKey, TaskState};
 
 use super::*;
 use crate::command::{
-    ChangeCluster, Command, ExecutorExit, ExecutorSpec, LaunchSpec, TeardownFramework,
+    ChangeCluster, Command, ExecutorExit, ExecutorSpec, LaunchSpec, ReportedExecutor,
+    ResyncExecutors, TeardownFramework,
 };
 use crate::commands::fixture::{TestCluster, resources, statuses};
 

@@ -1,8 +1,10 @@
 //! Tests of the framework life cycle in the state: ids, resubscription, failover timeout, teardown, suppression.
 
 use super::*;
-use crate::command::{Command, DeclineOffers, IssueOffers, OfferPlan};
+use crate::command::{Command, DeclineOffers, IssueOffers, OfferPlan, SubscribeFramework};
 use crate::commands::fixture::{TestCluster, begin_term, resources};
+use crate::model::FrameworkSpec;
+use crate::outcome::Outcome;
 use regency_types::{ClusterId, ClusterTime, DurationMs, OfferId, StreamId};
 
 fn subscribe(id: Option<&FrameworkId>, stream: u128, spec: FrameworkSpec) -> Command {

@@ -10,8 +10,8 @@ use regency_types::{DurationMs, OfferId, StreamId, UpdateUuid};
 
 use super::*;
 use crate::command::{
-    AcceptOffers, Command, IssueOffers, LaunchSpec, OfferPlan, Operation, ReregisterAgent,
-    SubscribeFramework, TeardownFramework,
+    AcceptOffers, ApplyOperation, Command, IssueOffers, LaunchSpec, OfferPlan, Operation,
+    ReregisterAgent, SubscribeFramework, TeardownFramework,
 };
 use crate::commands::fixture::{TestCluster, resources};
 use crate::model::FrameworkSpec;

@@ -1,7 +1,7 @@
 //! Tests of quotas and weights in the state: validation, force, rescinded offers, limits on new offers.
 
 use bytes::Bytes;
-use regency_resources::Reservation;
+use regency_resources::{Milli, Reservation};
 use regency_types::{AgentId, DurationMs, FrameworkId, StreamId};
 
 use super::*;
