@@ -24,12 +24,6 @@ pub fn nearest_miss(
         .iter()
         .filter(|(other, _)| other.n_checks_passed() == miss.n_checks_passed())
         .count();
-    let nearest_misses = &misses[..n_nearest];
-    let any_agent_has_port = |port: u16| {
-        nearest_misses
-            .iter()
-            .any(|(_, host)| host.ports.has(port.into()))
-    };
     match miss {
         Mismatch::NoInstanceWanted => {
             "the agents that lack an instance are not attached".to_owned()
@@ -71,28 +65,29 @@ pub fn nearest_miss(
             SCALARS[*index],
             nearest_host.name
         ),
-        Mismatch::Port(ANY_PORT) => format!(
-            "{}, none has enough ports free",
-            describe_agents_having(n_nearest, &amounts)
-        ),
-        Mismatch::Port(port) if !any_agent_has_port(*port) => format!(
-            "{}, none has port {port} in its port ranges; {} has {}",
+        Mismatch::Port(port) => format!(
+            "{}, {}",
             describe_agents_having(n_nearest, &amounts),
-            nearest_host.name,
-            nearest_host.ports
+            describe_missing_port(*port, nearest_host, &misses[..n_nearest])
         ),
-        Mismatch::Port(port) => {
-            let all_lack_this_port = nearest_misses.iter().all(|(other, _)| other == miss);
-            let others = if all_lack_this_port {
-                ""
-            } else {
-                " and its other ports"
-            };
-            format!(
-                "{}, none has port {port}{others} free",
-                describe_agents_having(n_nearest, &amounts)
-            )
-        }
+    }
+}
+
+/// A phrase such as "none has port 80 free". `misses` are those of the agents that lack only ports.
+fn describe_missing_port(port: u16, nearest_host: &Host, misses: &[(Mismatch, &Host)]) -> String {
+    if port == ANY_PORT {
+        return "none has enough ports free".to_owned();
+    }
+    if !misses.iter().any(|(_, host)| host.ports.has(port.into())) {
+        return format!(
+            "none has port {port} in its port ranges; {} has {}",
+            nearest_host.name, nearest_host.ports
+        );
+    }
+    if misses.iter().all(|(miss, _)| *miss == Mismatch::Port(port)) {
+        format!("none has port {port} free")
+    } else {
+        format!("none has port {port} and its other ports free")
     }
 }
 

@@ -268,22 +268,11 @@ impl<'a> Requirements<'a> {
             _ => None,
         });
 
-        let free_ranges: Vec<_> = port_resources
-            .clone()
-            .flat_map(|(_, ranges)| ranges.iter())
-            .collect();
-        let free_ports = free_ranges
-            .iter()
-            .flat_map(|range| range.begin..=range.end.min(u16::MAX.into()));
-        // The search starts at a varying port, since a load balancer may still send another app's
-        // requests to one that was just freed.
-        let start = seed as usize % free_ports.clone().count().max(1);
-        let rotated = free_ports.clone().skip(start).chain(free_ports.take(start));
+        let free_ranges = port_resources.clone().map(|(_, ranges)| ranges);
         // Ports that are asked for by number must not be chosen for `ANY_PORT`.
         let fixed_ports: BTreeSet<u16> = wanted.iter().flatten().copied().collect();
-        let mut candidates_for_any_port = rotated
-            .map(|port| port as u16)
-            .filter(|port| !fixed_ports.contains(port));
+        let mut candidates_for_any_port =
+            rotated_ports(free_ranges, seed).filter(|port| !fixed_ports.contains(port));
 
         let mut assigned_ports: Vec<Option<u16>> = wanted.to_vec();
         for port in assigned_ports.iter_mut().flatten() {
@@ -304,4 +293,19 @@ impl<'a> Requirements<'a> {
         }
         Ok(assigned_ports)
     }
+}
+
+/// All ports of the ranges, from the one that `seed` chooses: 80-83 with the seed 6 give 82, 83, 80, 81. The start
+/// varies, since a load balancer may still send another app's requests to a port that was just freed.
+fn rotated_ports<'r>(
+    ranges: impl Iterator<Item = &'r Ranges>,
+    seed: u64,
+) -> impl Iterator<Item = u16> {
+    let ranges: Vec<_> = ranges.flat_map(Ranges::iter).collect();
+    let ports = ranges
+        .into_iter()
+        .flat_map(|range| range.begin..=range.end.min(u16::MAX.into()));
+    let start = seed as usize % ports.clone().count().max(1);
+    let rotated = ports.clone().skip(start).chain(ports.take(start));
+    rotated.map(|port| port as u16)
 }

@@ -70,20 +70,9 @@ impl FieldType {
 
     /// Translates the JSON schema of one value.
     fn from_schema(schema: &Value) -> Self {
-        let array_at = |keyword: &str| schema[keyword].as_array().into_iter().flatten();
-        let has_type = |name: &str| schema["type"] == name || array_at("type").any(|it| it == name);
-        let type_at = |keyword: &str| Box::new(Self::from_schema(&schema[keyword]));
-
-        // First collect the words that the value may be, in case it is an enumeration. A schema can list them directly.
-        let listed_words = array_at("enum")
-            .chain(array_at("x-words"))
-            .chain([&schema["const"]]);
-        let mut words: Vec<_> = listed_words
-            .filter_map(Value::as_str)
-            .map(String::from)
-            .collect();
-        // The schema of an enum or an `Option` can also have one subschema for each variant.
-        for variant in array_at("anyOf").chain(array_at("oneOf")) {
+        let mut words = listed_words(schema);
+        // The schema of an enum or an `Option` can have one subschema for each variant.
+        for variant in array_at(schema, "anyOf").chain(array_at(schema, "oneOf")) {
             match Self::from_schema(variant) {
                 // This variant reveals nothing about the type. An example is the `null` of an `Option`.
                 Any => {}
@@ -105,7 +94,17 @@ impl FieldType {
             )
         } else if !words.is_empty() {
             Word(words)
-        } else if schema["x-unit"] == "cpus" {
+        } else {
+            Self::from_unit_or_type(schema)
+        }
+    }
+
+    /// Translates a schema that has neither fields nor words.
+    fn from_unit_or_type(schema: &Value) -> Self {
+        let has_type =
+            |name: &str| schema["type"] == name || array_at(schema, "type").any(|it| it == name);
+        let type_at = |keyword: &str| Box::new(Self::from_schema(&schema[keyword]));
+        if schema["x-unit"] == "cpus" {
             Cpus
         } else if schema["x-unit"] == "MiB" {
             Mebibytes
@@ -187,4 +186,18 @@ impl FieldType {
             _ => {}
         }
     }
+}
+
+/// The words that a schema allows by itself, such as `RO` and `RW` in `{"enum": ["RO", "RW"]}`.
+fn listed_words(schema: &Value) -> Vec<String> {
+    array_at(schema, "enum")
+        .chain(array_at(schema, "x-words"))
+        .chain([&schema["const"]])
+        .filter_map(Value::as_str)
+        .map(String::from)
+        .collect()
+}
+
+fn array_at<'a>(schema: &'a Value, keyword: &str) -> impl Iterator<Item = &'a Value> {
+    schema[keyword].as_array().into_iter().flatten()
 }

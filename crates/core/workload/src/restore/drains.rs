@@ -134,32 +134,36 @@ pub(super) fn hold_writes(state: &State) -> Vec<DocumentWrite> {
     drains.collect()
 }
 
-/// The log entries that remove all drains from the state. An agent that an operator had
-/// taken out of use stays deactivated.
+/// The log entries that remove all drains from the state.
 pub(super) fn clearing_commands(state: &State) -> Vec<Command> {
     let leaving: Vec<_> = state
         .agents()
         .filter(|it| it.drain.is_some() || it.evacuation.is_some())
         .collect();
-    let mut entries = Vec::new();
-    for agents in leaving.chunks(HOLDS_PER_ENTRY_MAX) {
+    let entries = leaving.chunks(HOLDS_PER_ENTRY_MAX).map(|agents| {
         let mut commands = Vec::new();
         for agent in agents {
-            // Only a reactivation ends every kind of drain, and it needs a deactivated agent.
-            let deactivate = Command::DeactivateAgent(DeactivateAgent {
-                agent: agent.id.clone(),
-            });
-            commands.push(deactivate.clone());
-            commands.push(Command::ReactivateAgent(ReactivateAgent {
-                agent: agent.id.clone(),
-            }));
-            let was_deactivated_by_operator =
-                agent.deactivated && agent.evacuation != Some(Evacuation::ScaleIn);
-            if was_deactivated_by_operator {
-                commands.push(deactivate);
-            }
+            commands.extend(commands_to_end_drain(agent));
         }
-        entries.push(Command::AtomicBatch(AtomicBatch { commands }));
+        Command::AtomicBatch(AtomicBatch { commands })
+    });
+    entries.collect()
+}
+
+/// An agent that an operator had taken out of use stays deactivated.
+fn commands_to_end_drain(agent: &Agent) -> Vec<Command> {
+    let deactivate = Command::DeactivateAgent(DeactivateAgent {
+        agent: agent.id.clone(),
+    });
+    let reactivate = Command::ReactivateAgent(ReactivateAgent {
+        agent: agent.id.clone(),
+    });
+    let was_deactivated_by_operator =
+        agent.deactivated && agent.evacuation != Some(Evacuation::ScaleIn);
+    // Only a reactivation ends every kind of drain, and it needs a deactivated agent.
+    if was_deactivated_by_operator {
+        vec![deactivate.clone(), reactivate, deactivate]
+    } else {
+        vec![deactivate, reactivate]
     }
-    entries
 }

@@ -128,19 +128,27 @@ impl FileRules<'_> {
             if !file.expand() {
                 continue;
             }
-            let mut known_or_reported = self.variable_names();
-            for (line, number) in file.text.lines().zip(1..) {
-                for name in config_files::variables(line) {
-                    if known_or_reported.contains(name) {
-                        continue;
-                    }
-                    known_or_reported.insert(name.to_owned());
-                    add(format!(
-                        "has the unknown variable ${{{name:.100}}} in its line {number}; set it in 'env', or write $${{{name:.100}}} to keep the text"
-                    ));
+            for (name, number) in self.unknown_variables(&file.text) {
+                add(format!(
+                    "has the unknown variable ${{{name:.100}}} in its line {number}; set it in 'env', or write $${{{name:.100}}} to keep the text"
+                ));
+            }
+        }
+    }
+
+    /// The variables of a text that the task lacks, each with the number of the first line that uses it.
+    fn unknown_variables<'t>(&self, text: &'t str) -> Vec<(&'t str, usize)> {
+        let known = self.variable_names();
+        let mut seen = BTreeSet::new();
+        let mut unknown = Vec::new();
+        for (line, number) in text.lines().zip(1..) {
+            for name in config_files::variables(line) {
+                if !known.contains(name) && seen.insert(name) {
+                    unknown.push((name, number));
                 }
             }
         }
+        unknown
     }
 
     fn variable_names(&self) -> BTreeSet<String> {
