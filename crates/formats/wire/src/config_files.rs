@@ -104,18 +104,7 @@ pub enum Token<'a> {
 /// Splits a text at each `${NAME}`. `$${NAME}` is the literal `${NAME}`, and any other `$` has no meaning.
 pub fn tokens(mut text: &str) -> impl Iterator<Item = Token<'_>> {
     std::iter::from_fn(move || {
-        let first_char_bytes = text.chars().next()?.len_utf8();
-        let (token, rest) = if let Some((name, rest)) = split_variable(text) {
-            (Token::Variable(name), rest)
-        } else if let Some((_, rest)) = text.strip_prefix('$').and_then(split_variable) {
-            // `$${NAME}` loses its first `$`.
-            (Token::Literal(&text[1..text.len() - rest.len()]), rest)
-        } else {
-            let end = text[first_char_bytes..]
-                .find('$')
-                .map_or(text.len(), |at| first_char_bytes + at);
-            (Token::Literal(&text[..end]), &text[end..])
-        };
+        let (token, rest) = split_token(text)?;
         text = rest;
         Some(token)
     })
@@ -127,6 +116,25 @@ pub fn variables(text: &str) -> impl Iterator<Item = &str> {
         Token::Variable(name) => Some(name),
         Token::Literal(_) => None,
     })
+}
+
+/// The first token, and the text after it; `None` if the text is empty.
+fn split_token(text: &str) -> Option<(Token<'_>, &str)> {
+    if let Some((name, rest)) = split_variable(text) {
+        return Some((Token::Variable(name), rest));
+    }
+    if let Some(escaped) = text.strip_prefix('$')
+        && let Some((_, rest)) = split_variable(escaped)
+    {
+        let literal = &escaped[..escaped.len() - rest.len()];
+        return Some((Token::Literal(literal), rest));
+    }
+    let first_char_bytes = text.chars().next()?.len_utf8();
+    let next_dollar = text[first_char_bytes..]
+        .find('$')
+        .map(|at| first_char_bytes + at);
+    let (literal, rest) = text.split_at(next_dollar.unwrap_or(text.len()));
+    Some((Token::Literal(literal), rest))
 }
 
 /// The name in a leading `${NAME}`, and the text after it.
