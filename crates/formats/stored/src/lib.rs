@@ -20,6 +20,7 @@ mod leader_change;
 mod maintenance;
 mod offer;
 mod operation;
+mod outbox;
 mod pool;
 mod proposal;
 mod proto;

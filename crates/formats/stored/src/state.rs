@@ -129,41 +129,35 @@ pub(crate) fn encode_head(state: &State) -> Vec<u8> {
 
 /// Adds a part as a field of `State`.
 pub(crate) fn append_part(part: Part<'_>, to: &mut Vec<u8>) {
-    let mut field = |tag, message: &dyn AppendField| message.append(tag, to);
     match part {
-        Part::Agent(agent) => field(tag::AGENTS, &agent.store()),
-        Part::Framework(framework) => field(tag::FRAMEWORKS, &framework.store()),
-        Part::Completed(completed) => field(tag::COMPLETED, &completed.store()),
-        Part::Task(task) => field(tag::TASKS, &task.store()),
-        Part::Offer(offer) => field(tag::OFFERS, &offer.store()),
-        Part::Consumed(id, consumed) => field(tag::CONSUMED, &store_consumed(id, consumed)),
-        Part::Hash(hash) => field(tag::HASHES, &hash.store()),
-        Part::Ancestor(ancestor) => field(tag::ANCESTORS, &ancestor.store()),
-        Part::LeaderChange(change) => field(tag::LEADER_CHANGES, &change.store()),
-        Part::Operation(operation) => field(tag::OPERATIONS, &operation.store()),
-        Part::Role(config) => field(tag::ROLES, &config.store()),
-        Part::Window(window) => field(tag::WINDOWS, &window.store()),
-        Part::DownMachine(name) => field(tag::DOWN_MACHINES, &name.store()),
-        Part::Gone(agent, at) => field(tag::GONE, &store_gone(agent, at)),
-        Part::InverseOffer(offer) => field(tag::INVERSE_OFFERS, &offer.store()),
-        Part::AuditRecord(record) => field(tag::AUDIT_TRAIL, &record.store()),
-        Part::Owner(owned, principal) => field(tag::OWNERS, &store_owner(owned, principal)),
-        Part::Document(document) => field(tag::DOCUMENTS, &document.store()),
-        Part::Claim(claim) => field(tag::CLAIMS, &claim.store()),
+        Part::Agent(agent) => append(to, tag::AGENTS, &agent.store()),
+        Part::Framework(framework) => append(to, tag::FRAMEWORKS, &framework.store()),
+        Part::Completed(completed) => append(to, tag::COMPLETED, &completed.store()),
+        Part::Task(task) => append(to, tag::TASKS, &task.store()),
+        Part::Offer(offer) => append(to, tag::OFFERS, &offer.store()),
+        Part::Consumed(id, consumed) => append(to, tag::CONSUMED, &store_consumed(id, consumed)),
+        Part::Hash(hash) => append(to, tag::HASHES, &hash.store()),
+        Part::Ancestor(ancestor) => append(to, tag::ANCESTORS, &ancestor.store()),
+        Part::LeaderChange(change) => append(to, tag::LEADER_CHANGES, &change.store()),
+        Part::Operation(operation) => append(to, tag::OPERATIONS, &operation.store()),
+        Part::Role(config) => append(to, tag::ROLES, &config.store()),
+        Part::Window(window) => append(to, tag::WINDOWS, &window.store()),
+        Part::DownMachine(name) => append(to, tag::DOWN_MACHINES, &name.store()),
+        Part::Gone(agent, at) => append(to, tag::GONE, &store_gone(agent, at)),
+        Part::InverseOffer(offer) => append(to, tag::INVERSE_OFFERS, &offer.store()),
+        Part::AuditRecord(record) => append(to, tag::AUDIT_TRAIL, &record.store()),
+        Part::Owner(owned, principal) => append(to, tag::OWNERS, &store_owner(owned, principal)),
+        Part::Document(document) => append(to, tag::DOCUMENTS, &document.store()),
+        Part::Claim(claim) => append(to, tag::CLAIMS, &claim.store()),
     }
 }
 
-/// A message that can be appended to another one as one of its fields.
-trait AppendField {
-    fn append(&self, tag: u32, to: &mut Vec<u8>);
-}
-
-impl<M: Message> AppendField for M {
-    fn append(&self, tag: u32, to: &mut Vec<u8>) {
-        encode_key(tag, WireType::LengthDelimited, to);
-        self.encode_length_delimited(to)
-            .expect("a vector grows as needed");
-    }
+/// Adds a message as the field with the number `tag`.
+fn append(to: &mut Vec<u8>, tag: u32, message: &impl Message) {
+    encode_key(tag, WireType::LengthDelimited, to);
+    message
+        .encode_length_delimited(to)
+        .expect("a vector grows as needed");
 }
 
 fn load_parts(message: proto::State) -> Result<Parts, StoredError> {
