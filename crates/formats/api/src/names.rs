@@ -149,29 +149,30 @@ fn job_of_task(id: &str) -> Option<&str> {
     }
 }
 
-/// For a task of neither an app nor a job: the part of its id before the generated digits, or before a final number
-/// such as `.3`. Empty if the id begins with generated digits.
+/// For a task of neither an app nor a job: `cache` in `cache.1a2b3c`, `cache-1a2b3c`, `cache.3` and `cache`, and the
+/// empty text in `1a2b3c-cache`.
 fn chosen_name(id: &str) -> &str {
-    let before_generated = |separators: &[char]| {
-        let mut positions = id.match_indices(separators).map(|(at, _)| at);
-        positions
-            .find(|at| is_generated(first_word(&id[at + 1..])))
-            .map(|at| &id[..at])
-    };
     // A dot is tried first, since a chosen name can look like hex digits too: `facade` in `facade.1a2b3c`.
-    if let Some(name) = before_generated(&['.']) {
+    if let Some(name) = before_generated_word(id, &['.']) {
         return name;
     }
     if is_generated(first_word(id)) {
         return "";
     }
-    if let Some(name) = before_generated(&['-', '_', ':']) {
+    if let Some(name) = before_generated_word(id, &['-', '_', ':']) {
         return name;
     }
     match id.rsplit_once('.') {
         Some((name, suffix)) if is_number(suffix) => name,
         _ => id,
     }
+}
+
+/// The text before the first of these separators that a generated word follows.
+fn before_generated_word<'a>(id: &'a str, separators: &[char]) -> Option<&'a str> {
+    let mut positions = id.match_indices(separators).map(|(at, _)| at);
+    let end = positions.find(|at| is_generated(first_word(&id[at + 1..])))?;
+    Some(&id[..end])
 }
 
 /// Whether `input` begins `id`, and does not end within a short word: `.1` is not `.10`.

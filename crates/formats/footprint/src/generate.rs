@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 use heck::{ToSnakeCase as _, ToUpperCamelCase as _};
 use prost_types::field_descriptor_proto::{Label, Type};
-use prost_types::{DescriptorProto, FileDescriptorSet};
+use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
 /// The assumed size of a map entry, which has no struct.
 const MAP_ENTRY_BYTES: usize = 256;
@@ -87,31 +87,38 @@ fn collect<'a>(all: &'a [DescriptorProto], scope: &str, module: &str, into: &mut
 
 fn write_message(message: &Message<'_>, all: &Messages<'_>, out: &mut String) {
     let Message { path, name, .. } = message;
-    let mut size = MAP_ENTRY_BYTES.to_string();
     if !message.is_map_entry() {
-        size = format!("size_of::<{path}>()");
         *out +=
             &format!("impl HasLayout for {path} {{ const LAYOUT: &'static Layout = &{name}; }}\n");
     }
+    let size = if message.is_map_entry() {
+        MAP_ENTRY_BYTES.to_string()
+    } else {
+        format!("size_of::<{path}>()")
+    };
     *out += &format!("static {name}: Layout = Layout {{ size: {size}, fields: &[\n");
     for field in &message.descriptor.field {
-        let is_repeated = field.label() == Label::Repeated;
-        let kind = match (all.get(field.type_name()), field.r#type()) {
-            (Some(entry), _) if entry.is_map_entry() => format!("MapEntry(&{})", entry.name),
-            (Some(inner), _) => format!("Message(&{})", inner.name),
-            (None, Type::String) => "Text".to_owned(),
-            // Single numbers and byte strings are not part of a layout.
-            _ if !is_repeated => continue,
-            (None, Type::Bytes) => "Bytes".to_owned(),
-            (None, _) => "Number".to_owned(),
-        };
-        let number = field.number();
-        let name = field.name();
-        writeln!(
-            out,
-            "Field {{ number: {number}, name: {name:?}, is_repeated: {is_repeated}, kind: Kind::{kind} }},"
-        )
-        .expect("a string takes everything");
+        write_field(field, all, out);
     }
     *out += "] };\n";
+}
+
+fn write_field(field: &FieldDescriptorProto, all: &Messages<'_>, out: &mut String) {
+    let is_repeated = field.label() == Label::Repeated;
+    let kind = match (all.get(field.type_name()), field.r#type()) {
+        (Some(entry), _) if entry.is_map_entry() => format!("MapEntry(&{})", entry.name),
+        (Some(inner), _) => format!("Message(&{})", inner.name),
+        (None, Type::String) => "Text".to_owned(),
+        // Single numbers and byte strings are not part of a layout.
+        _ if !is_repeated => return,
+        (None, Type::Bytes) => "Bytes".to_owned(),
+        (None, _) => "Number".to_owned(),
+    };
+    let number = field.number();
+    let name = field.name();
+    writeln!(
+        out,
+        "Field {{ number: {number}, name: {name:?}, is_repeated: {is_repeated}, kind: Kind::{kind} }},"
+    )
+    .expect("a string takes everything");
 }

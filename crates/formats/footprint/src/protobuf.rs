@@ -37,8 +37,8 @@ fn count_fields(
     total: &mut usize,
     limit: usize,
 ) -> Option<()> {
-    // One bit for each field that has occurred, because the first element of a list costs more than later ones.
-    let mut occurred_fields = 0_u128;
+    // The first element of a list costs more than later ones.
+    let mut occurred_fields = FieldSet::default();
     while !bytes.is_empty() && *total <= limit {
         let (number, content) = next_field(&mut bytes)?;
         let Some(position) = layout
@@ -49,11 +49,8 @@ fn count_fields(
             continue;
         };
         let field = &layout.fields[position];
-        // In a layout with more than 128 fields, some share a bit. Otherwise the shift would overflow.
-        let bit = 1 << (position % 128);
-        let is_first = occurred_fields & bit == 0;
+        let is_first = occurred_fields.insert(position);
         *total += field.value_bytes(is_first);
-        occurred_fields |= bit;
         match field.kind {
             // Only a packed list of numbers has content.
             Kind::Number => *total += PACKED_FACTOR * content.len(),
@@ -67,6 +64,20 @@ fn count_fields(
         }
     }
     Some(())
+}
+
+/// Positions of fields in a layout, one bit for each. In a layout with more than 128 fields, some share a bit.
+#[derive(Default)]
+struct FieldSet(u128);
+
+impl FieldSet {
+    /// Returns whether the position is new.
+    fn insert(&mut self, position: usize) -> bool {
+        let bit = 1_u128 << (position % 128);
+        let is_new = self.0 & bit == 0;
+        self.0 |= bit;
+        is_new
+    }
 }
 
 /// The number of the next field, and its content if it has a length. Fields within a group count as outside of it.
