@@ -135,7 +135,7 @@ impl SegmentFile {
         path: &Path,
         first_index: u64,
         capacity: u64,
-        mut newest_known: Option<Position>,
+        newest_known: Option<Position>,
         durable: Option<&DurableEntry>,
     ) -> Result<LoadedSegment, EngineError> {
         let file = File::options()
@@ -146,7 +146,7 @@ impl SegmentFile {
         let bytes = std::fs::read(path).map_err(EngineError::io("read", path))?;
         let chain_before = read_header(&bytes, first_index)
             .map_err(|error| EngineError::damaged_at(path, 0, first_index, error.to_string()))?;
-        let mut segment = Self {
+        let segment = Self {
             path: path.to_path_buf(),
             file: Arc::new(file),
             first_index,
@@ -155,43 +155,14 @@ impl SegmentFile {
             end: HEADER_BYTES as u64,
             capacity: capacity.max(bytes.len() as u64),
         };
-        let mut chain = chain_before;
-        let mut last_in_segment = None;
-        let mut rest = &bytes[HEADER_BYTES..];
-        let invalid_frame = loop {
-            if is_zero(rest) {
-                break None;
-            }
-            let index = segment.next_index();
-            let frame = match frame::decode(rest, chain) {
-                Ok(frame) => frame,
-                Err(error) => {
-                    break Some(InvalidFrame {
-                        detail: error.to_string(),
-                        later_group_entry: frame::proof_of_durability(rest, index),
-                    });
-                }
-            };
-            let at = frame.record.at;
-            // A frame with valid checksums is no torn write, so any inconsistency in it is damage.
-            if let Some(detail) = inconsistency(&frame, index, newest_known, durable) {
-                return Err(EngineError::damaged_at(path, segment.end, index, detail));
-            }
-            segment.offsets.push(segment.end);
-            segment.end += frame.bytes as u64;
-            chain = frame.chain;
-            last_in_segment = Some(at);
-            if newest_known.is_none_or(|known| known.index < index) {
-                newest_known = Some(at);
-            }
-            rest = &rest[frame.bytes..];
-        };
-        Ok(LoadedSegment {
+        let mut loaded = LoadedSegment {
             segment,
-            last: last_in_segment,
-            chain,
-            invalid_frame,
-        })
+            last: None,
+            chain: chain_before,
+            invalid_frame: None,
+        };
+        loaded.add_frames(&bytes[HEADER_BYTES..], newest_known, durable)?;
+        Ok(loaded)
     }
 
     /// Replaces everything from offset `end` on with zeros; durable on return.
@@ -200,6 +171,48 @@ impl SegmentFile {
         failpoint!("segment.truncate.cut");
         file.set_len(capacity)?;
         mark_sync_failure(durable::sync_all(file))
+    }
+}
+
+impl LoadedSegment {
+    /// Checks and adds the frames in `rest`, until only zeros are left or a frame is invalid.
+    fn add_frames(
+        &mut self,
+        mut rest: &[u8],
+        mut newest_known: Option<Position>,
+        durable: Option<&DurableEntry>,
+    ) -> Result<(), EngineError> {
+        while !is_zero(rest) {
+            let index = self.segment.next_index();
+            let frame = match frame::decode(rest, self.chain) {
+                Ok(frame) => frame,
+                Err(error) => {
+                    self.invalid_frame = Some(InvalidFrame {
+                        detail: error.to_string(),
+                        later_group_entry: frame::proof_of_durability(rest, index),
+                    });
+                    break;
+                }
+            };
+            // A frame with valid checksums is no torn write, so any inconsistency in it is damage.
+            if let Some(detail) = inconsistency(&frame, index, newest_known, durable) {
+                let SegmentFile { path, end, .. } = &self.segment;
+                return Err(EngineError::damaged_at(path, *end, index, detail));
+            }
+            self.add_frame(&frame);
+            if newest_known.is_none_or(|known| known.index < index) {
+                newest_known = Some(frame.record.at);
+            }
+            rest = &rest[frame.bytes..];
+        }
+        Ok(())
+    }
+
+    fn add_frame(&mut self, frame: &DecodedFrame) {
+        self.segment.offsets.push(self.segment.end);
+        self.segment.end += frame.bytes as u64;
+        self.chain = frame.chain;
+        self.last = Some(frame.record.at);
     }
 }
 

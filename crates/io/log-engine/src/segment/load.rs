@@ -13,6 +13,7 @@ use super::file::{InvalidFrame, LoadedSegment, SegmentFile};
 use crate::checksum_chain::ChecksumChain;
 use crate::durable;
 use crate::error::EngineError;
+use crate::meta::DurableEntry;
 use crate::progress::Progress;
 
 /// The index and the running checksum with which the following segment must begin.
@@ -27,67 +28,82 @@ impl SegmentEngine {
     /// `files` has the index of the first entry and the path of each segment, in order.
     pub(super) fn load(
         &mut self,
-        files: Vec<(u64, PathBuf)>,
+        mut files: Vec<(u64, PathBuf)>,
         progress: &Progress,
     ) -> Result<Option<u64>, EngineError> {
+        self.retire_purged_files(&mut files);
+        let Some(((last_start, last_path), earlier_files)) = files.split_last() else {
+            return Ok(None);
+        };
+        let mut previous = None;
+        for (first_index, path) in earlier_files {
+            let loaded = self.read_segment(path, *first_index, previous, progress)?;
+            let was_durable = true;
+            check_for_damage(path, &loaded, was_durable)?;
+            previous = Some(self.add_segment(loaded));
+        }
+        let last = self.read_segment(last_path, *last_start, previous, progress)?;
+        let durable_index = self.live_durable_entry().map(|durable| durable.at.index);
+        let torn_index = recover_last_segment(last_path, &last, durable_index)?;
+        self.add_segment(last);
+        self.next_index = self.next_index.max(self.first_live_index());
+        Ok(torn_index)
+    }
+
+    /// Takes the purged segments out of `files` and queues them for deletion, unread: they may be partly deleted. If
+    /// segments begin at 0, 100 and 200, and the first live entry is 150, that is only the one at 0.
+    fn retire_purged_files(&mut self, files: &mut Vec<(u64, PathBuf)>) {
         let first_live = self.first_live_index();
-        let known_durable = self
-            .meta
-            .durable
-            .filter(|durable| durable.at.index >= first_live);
-        // The last segment that begins at or before `first_live` is the first that is needed. Those before it may be
-        // partly deleted, and are not read.
         let n_purged = files
             .partition_point(|(first_index, _)| *first_index <= first_live)
             .saturating_sub(1);
-        let n_files = files.len();
-        let mut previous: Option<SegmentEnd> = None;
-        // The last live entry loaded so far, or the purge marker until there is one. Loading a segment checks that no
-        // later entry has a lower term than this one.
-        let mut newest_known = self.meta.purged;
-        let mut torn_index = None;
-        for (nth, (first_index, path)) in files.into_iter().enumerate() {
-            if nth < n_purged {
-                let open_file = None;
-                self.purged_segments.push((path, open_file));
-                continue;
-            }
-            let is_last_segment = nth + 1 == n_files;
-            let loaded = SegmentFile::load(
-                &path,
-                first_index,
-                self.segment_bytes,
-                newest_known,
-                known_durable.as_ref(),
-            )?;
-            check_continuity(&path, &loaded.segment, previous, first_live)?;
-            let next_index = loaded.segment.next_index();
-            progress.advance(next_index - first_index);
-            if is_last_segment {
-                let durable_index = known_durable.map(|durable| durable.at.index);
-                torn_index = recover_last_segment(&path, &loaded, durable_index)?;
-            } else {
-                let was_durable = true;
-                check_for_damage(&path, &loaded, was_durable)?;
-            }
-            if loaded
-                .last
-                .is_some_and(|position| position.index >= first_live)
-            {
-                newest_known = loaded.last;
-            }
-            self.chain = loaded.chain;
-            self.next_index = next_index;
-            previous = Some(SegmentEnd {
-                next_index,
-                chain: loaded.chain,
-            });
-            self.segments.write().push(loaded.segment);
+        for (_, path) in files.drain(..n_purged) {
+            let open_file = None;
+            self.purged_segments.push((path, open_file));
         }
-        self.next_index = self.next_index.max(first_live);
-        // If `newest_known` is still the purge marker, the log is empty.
-        self.last_entry = newest_known.filter(|last| last.index >= first_live);
-        Ok(torn_index)
+    }
+
+    /// The entry that the metadata records as durable, unless it was purged.
+    fn live_durable_entry(&self) -> Option<DurableEntry> {
+        self.meta
+            .durable
+            .filter(|durable| durable.at.index >= self.first_live_index())
+    }
+
+    /// Reads a segment, and checks that it continues the log that is loaded so far.
+    fn read_segment(
+        &self,
+        path: &Path,
+        first_index: u64,
+        previous: Option<SegmentEnd>,
+        progress: &Progress,
+    ) -> Result<LoadedSegment, EngineError> {
+        let loaded = SegmentFile::load(
+            path,
+            first_index,
+            self.segment_bytes,
+            self.last_entry.or(self.meta.purged),
+            self.live_durable_entry().as_ref(),
+        )?;
+        check_continuity(path, &loaded.segment, previous, self.first_live_index())?;
+        progress.advance(loaded.segment.next_index() - first_index);
+        Ok(loaded)
+    }
+
+    /// Makes a checked segment the end of the log.
+    fn add_segment(&mut self, loaded: LoadedSegment) -> SegmentEnd {
+        if let Some(last) = loaded.last
+            && last.index >= self.first_live_index()
+        {
+            self.last_entry = Some(last);
+        }
+        self.chain = loaded.chain;
+        self.next_index = loaded.segment.next_index();
+        self.segments.write().push(loaded.segment);
+        SegmentEnd {
+            next_index: self.next_index,
+            chain: self.chain,
+        }
     }
 }
 

@@ -1,9 +1,10 @@
 //! The reader of a segment log, which runs concurrently with the writer.
 
+use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::file::SegmentFile;
@@ -27,6 +28,70 @@ impl Segments {
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, Vec<SegmentFile>> {
         self.0.write().unwrap_or_else(|e| e.into_inner())
+    }
+}
+
+/// Reads entries from the segments, on any thread.
+pub(super) struct SegmentReader(pub(super) Segments);
+
+impl LogRead for SegmentReader {
+    fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Record>> {
+        let mut records = Vec::new();
+        let mut bytes = 0;
+        let mut index = range.start;
+        while let Some(plan) = self.plan_read(index..range.end) {
+            let buffer = plan.read_bytes()?;
+            for span in &plan.spans {
+                let record = decode_entry(plan.frame_in(&buffer, span), span, &plan.path)?;
+                bytes += record.payload.len();
+                if bytes > bytes_max && !records.is_empty() {
+                    return Ok(records);
+                }
+                records.push(record);
+                index = span.entry_index + 1;
+            }
+        }
+        Ok(records)
+    }
+}
+
+impl SegmentReader {
+    /// Locates the first entries of `indexes`; `None` if the log has none of them.
+    fn plan_read(&self, indexes: Range<u64>) -> Option<ReadPlan> {
+        let segments = self.0.read();
+        let nth = segments.partition_point(|segment| segment.next_index() <= indexes.start);
+        let segment = segments.get(nth)?;
+        // Skip requested entries whose segment was purged.
+        let first_index = indexes.start.max(segment.first_index);
+        let spans = spans_of_one_read(segment, first_index..indexes.end);
+        Some(ReadPlan {
+            start: spans.first()?.start,
+            end: spans.last()?.end,
+            file: Arc::clone(&segment.file),
+            path: segment.path.clone(),
+            spans,
+        })
+    }
+}
+
+/// One disk read of consecutive frames. It needs no lock of the segments.
+struct ReadPlan {
+    start: u64,
+    end: u64,
+    file: Arc<File>,
+    path: PathBuf,
+    spans: Vec<FrameSpan>,
+}
+
+impl ReadPlan {
+    fn read_bytes(&self) -> io::Result<Vec<u8>> {
+        let mut buffer = vec![0; usize::try_from(self.end - self.start).map_err(io::Error::other)?];
+        self.file.read_exact_at(&mut buffer, self.start)?;
+        Ok(buffer)
+    }
+
+    fn frame_in<'a>(&self, buffer: &'a [u8], span: &FrameSpan) -> &'a [u8] {
+        &buffer[(span.start - self.start) as usize..(span.end - self.start) as usize]
     }
 }
 
@@ -75,45 +140,4 @@ fn decode_entry(frame: &[u8], span: &FrameSpan, path: &Path) -> io::Result<Recor
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     Ok(record)
-}
-
-/// Reads entries from the segments, on any thread.
-pub(super) struct SegmentReader(pub(super) Segments);
-
-impl LogRead for SegmentReader {
-    fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Record>> {
-        let mut records = Vec::new();
-        let mut bytes = 0;
-        let mut index = range.start;
-        loop {
-            // The lock is not held while the disk is read.
-            let (file, path, spans) = {
-                let segments = self.0.read();
-                let nth = segments.partition_point(|segment| segment.next_index() <= index);
-                let Some(segment) = segments.get(nth) else {
-                    return Ok(records);
-                };
-                // Skip requested entries whose segment was purged.
-                index = index.max(segment.first_index);
-                let spans = spans_of_one_read(segment, index..range.end);
-                (Arc::clone(&segment.file), segment.path.clone(), spans)
-            };
-            let (Some(first), Some(last)) = (spans.first(), spans.last()) else {
-                return Ok(records);
-            };
-            let from = first.start;
-            let mut buffer = vec![0; usize::try_from(last.end - from).map_err(io::Error::other)?];
-            file.read_exact_at(&mut buffer, from)?;
-            for span in &spans {
-                let frame = &buffer[(span.start - from) as usize..(span.end - from) as usize];
-                let record = decode_entry(frame, span, &path)?;
-                bytes += record.payload.len();
-                if bytes > bytes_max && !records.is_empty() {
-                    return Ok(records);
-                }
-                records.push(record);
-                index = span.entry_index + 1;
-            }
-        }
-    }
 }

@@ -152,9 +152,7 @@ impl EntryCursor {
             Record::size_from_header(rest).map_err(|e| damaged(format!("entry {index}"), e))?;
         let bytes = rest.get(..needed_bytes).unwrap_or(rest);
         let record = decode(index, bytes)?;
-        self.chain = self
-            .chain
-            .map(|chain| chain.extended_with(&bytes[..HEADER_BYTES]));
+        self.chain = self.chain_after(bytes);
         self.offset += needed_bytes;
         self.index += 1;
         Ok(StoredEntry {
@@ -185,23 +183,29 @@ impl EntryCursor {
             self.index = index;
             return self.next_in_value().map(Some);
         }
-        // The entry spans several values, so `next_in_value` cannot read it. It is decoded and added to the chain here.
-        let bytes = self.join_pieces(index, &value[entries_offset..]);
+        let record = self.read_split_entry(index, &value[entries_offset..], needed_bytes)?;
+        Ok(Some(StoredEntry { index, record }))
+    }
+
+    /// Reads an entry that spans several values; `None` if pieces are missing.
+    fn read_split_entry(
+        &mut self,
+        index: u64,
+        first_piece: &[u8],
+        needed_bytes: usize,
+    ) -> io::Result<Option<Record>> {
+        let bytes = self.join_pieces(index, first_piece);
         if bytes.len() < needed_bytes {
             self.chain = None;
-            return Ok(Some(StoredEntry {
-                index,
-                record: None,
-            }));
+            return Ok(None);
         }
         let record = decode(index, &bytes)?;
-        self.chain = self
-            .chain
-            .map(|chain| chain.extended_with(&bytes[..HEADER_BYTES]));
-        Ok(Some(StoredEntry {
-            index,
-            record: Some(record),
-        }))
+        self.chain = self.chain_after(&bytes);
+        Ok(Some(record))
+    }
+
+    fn chain_after(&self, encoded_entry: &[u8]) -> Option<ChecksumChain> {
+        Some(self.chain?.extended_with(&encoded_entry[..HEADER_BYTES]))
     }
 
     /// The bytes of an entry that is larger than one value: `first_piece` and those after it, until one is missing.
