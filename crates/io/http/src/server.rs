@@ -7,37 +7,30 @@
 //! - Responses of unknown length get a header that disables buffering in proxies.
 //! - A byte-order mark at the start of a text body is removed: see `request`.
 
+mod connection;
 mod listener;
 mod progress;
 mod request;
 mod response_budget;
 mod stream;
 
-use std::future::poll_fn;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::CONTENT_LENGTH;
-use http::{HeaderName, HeaderValue, Request, Response};
-use hyper::body::{Body, Incoming};
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::server::conn::auto::Builder;
+use http::{Request, Response};
+use hyper::body::Body;
 use regency_runtime::net::{TcpStream, enable_dead_peer_detection, first_byte};
 use regency_tls::{Accepted, Acceptor, Mode, Stream};
 use tokio::io::AsyncWriteExt as _;
-use tokio::sync::Notify;
-use tokio::time::{Instant, interval_at, timeout};
-use tower::{Service, ServiceExt as _};
+use tokio::time::timeout;
+use tower::Service;
 
+use self::connection::{ConnectionExtensions, serve_connection};
 use self::progress::{ConnectionProgress, TimeoutKind};
 use self::response_budget::ResponseBudget;
 use self::stream::TrackedStream;
-use crate::metrics::OVER_LIMIT;
 pub use listener::{HttpCapacity, Listener};
 pub use request::{BodyError, InputStream, RequestBody};
 pub use response_budget::{BudgetExemption, ResponseAccount, ResponseCharge};
@@ -47,9 +40,6 @@ const CLOSE_GRACE: Duration = Duration::from_secs(1);
 
 /// The idle timeout while the port is full, so that leaked connections cannot lock operators out.
 const IDLE_WHEN_FULL: Duration = Duration::from_secs(5);
-
-/// Without it nginx holds a stream back until a buffer is full (`proxy_buffering` in its manual).
-const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The body of the 400 with which a port that requires TLS answers plain HTTP.
 pub const TLS_REQUIRED: &str = "This port requires TLS: use https:// and the CA of the cluster";
@@ -84,6 +74,10 @@ impl ConnectionTimeouts {
             idle: self.idle.min(IDLE_WHEN_FULL),
             ..self
         }
+    }
+
+    fn count_closed(&self, reason: TimeoutKind) {
+        metrics::counter!(self.closed_counter_name, "reason" => reason.name()).increment(1);
     }
 
     /// Interval at which a connection is checked against these timeouts.
@@ -166,8 +160,7 @@ async fn handshake(
     if acceptor.tls().mode() != Mode::Off
         && timeout(timeouts.request, first_byte(&tcp)).await.is_err()
     {
-        metrics::counter!(timeouts.closed_counter_name, "reason" => TimeoutKind::NoRequest.name())
-            .increment(1);
+        timeouts.count_closed(TimeoutKind::NoRequest);
         return None;
     }
     match acceptor.accept(tcp, peer).await {
@@ -190,115 +183,4 @@ async fn demand_tls(stream: Stream) {
         // Errors are ignored: the connection is closed anyway.
         let _ = timeout(CLOSE_GRACE, stream.shutdown()).await;
     }
-}
-
-/// hyper 1.12 sometimes waits for the client though the next request lies in its buffer: when the last bytes of an
-/// answer are written by the second attempt in `poll_loop` (`src/proto/h1/dispatch.rs`), it does not look there
-/// again. Asked once more, it does.
-fn poll_twice<F: Future>(mut connection: Pin<&mut F>, cx: &mut Context<'_>) -> Poll<F::Output> {
-    match connection.as_mut().poll(cx) {
-        Poll::Pending => connection.poll(cx),
-        ready => ready,
-    }
-}
-
-fn disable_proxy_buffering_if_streamed<B: Body>(response: &mut Response<B>) {
-    let is_sized = response.body().size_hint().exact().is_some()
-        || response.headers().contains_key(CONTENT_LENGTH);
-    if !is_sized {
-        response
-            .headers_mut()
-            .insert(ACCEL_BUFFERING, HeaderValue::from_static("no"));
-    }
-}
-
-/// The values that every request of a connection gets as extensions.
-struct ConnectionExtensions {
-    peer: PeerAddr,
-    local: LocalAddr,
-    account: Arc<ResponseAccount>,
-}
-
-/// Serves one connection until it ends, times out, is evicted by the response budget, or `close_signal` completes.
-async fn serve_connection<S, B>(
-    stream: Stream,
-    extensions: ConnectionExtensions,
-    service: S,
-    timeouts: ConnectionTimeouts,
-    capacity: HttpCapacity,
-    port_full: &Notify,
-    close_signal: impl Future<Output = ()>,
-) where
-    S: Service<Request<RequestBody>, Response = Response<B>> + Clone + Send + 'static,
-    S::Error: Into<BoxError>,
-    S::Future: Send,
-    B: Body<Data = Bytes> + Send + Unpin + 'static,
-    B::Error: Into<BoxError>,
-{
-    let ConnectionExtensions {
-        peer,
-        local,
-        account,
-    } = extensions;
-    let progress = account.progress();
-    let transport = stream.transport();
-    let tracked_stream = TrackedStream::new(stream, Arc::clone(&progress));
-    let handler_progress = Arc::clone(&progress);
-    let handler_account = Arc::clone(&account);
-    let handler = service_fn(move |request: Request<Incoming>| {
-        let in_progress = handler_progress.begin_request(request.version());
-        let mut request = request::wrap_body(request, timeouts);
-        request.extensions_mut().insert(peer);
-        request.extensions_mut().insert(local);
-        request.extensions_mut().insert(transport.clone());
-        let account = Arc::clone(&handler_account);
-        request.extensions_mut().insert(Arc::clone(&account));
-        let call = service.clone().oneshot(request);
-        async move {
-            let mut response = call.await?;
-            disable_proxy_buffering_if_streamed(&mut response);
-            let is_exempt = response.extensions().get::<BudgetExemption>().is_some();
-            let account = if is_exempt { None } else { Some(account) };
-            Ok::<_, S::Error>(
-                response.map(|body| progress::TrackedBody::new(body, account, in_progress)),
-            )
-        }
-    });
-    // Headers are written in title case, as Mesos does: not every client finds `Mesos-Stream-Id` in another case.
-    let mut builder = Builder::new(TokioExecutor::new()).title_case_headers(true);
-    let header_bytes = capacity.http_header_bytes_max;
-    builder.http1().max_buf_size(header_bytes as usize);
-    builder.http2().max_header_list_size(header_bytes);
-    let connection = builder.serve_connection(TokioIo::new(tracked_stream), handler);
-    tokio::pin!(connection, close_signal);
-    let check_interval = timeouts.check_interval();
-    let mut ticks = interval_at(Instant::now() + check_interval, check_interval);
-    loop {
-        // `return` drops the connection immediately, and `break` closes it gracefully.
-        let timeouts_in_force = tokio::select! {
-            // The connection has ended. Of its errors, only oversized headers are counted.
-            result = poll_fn(|cx| poll_twice(connection.as_mut(), cx)) => {
-                let error = result.as_ref().err().and_then(|error| error.downcast_ref());
-                if error.is_some_and(hyper::Error::is_parse_too_large) {
-                    metrics::counter!(OVER_LIMIT, "limit" => "header_bytes").increment(1);
-                }
-                return;
-            }
-            () = &mut close_signal => break,
-            () = account.eviction.notified() => return,
-            _ = ticks.tick() => timeouts,
-            () = port_full.notified() => timeouts.when_full(),
-        };
-        if let Some(exceeded_timeout) = progress.exceeded_timeout(&timeouts_in_force) {
-            metrics::counter!(timeouts.closed_counter_name, "reason" => exceeded_timeout.name())
-                .increment(1);
-            let is_stalled = exceeded_timeout != TimeoutKind::Idle;
-            if is_stalled {
-                return;
-            }
-            break;
-        }
-    }
-    connection.as_mut().graceful_shutdown();
-    let _ = timeout(CLOSE_GRACE, connection).await;
 }

@@ -5,6 +5,7 @@
 //! - An unread body is read and discarded, within bounds, so that the connection can be reused.
 
 use std::future::poll_fn;
+use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -149,6 +150,28 @@ fn strip_bom(mut bom_buffer: Bytes) -> Result<Bytes, BodyError> {
 }
 
 impl RequestBody {
+    /// Polls the first bytes of a text: enough to detect a byte-order mark, or all of a shorter text.
+    fn poll_text_start(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut BytesMut,
+    ) -> Poll<Option<Result<Bytes, BodyError>>> {
+        while let Some(frame) = ready!(self.poll_incoming(cx)) {
+            let Ok(data) = frame?.into_data() else {
+                // Trailers follow the last data.
+                return Poll::Ready(Some(Ok(mem::take(buffer).freeze())));
+            };
+            if buffer.len() + data.len() >= BOM_UTF8.len() {
+                return Poll::Ready(Some(Ok(concatenate(mem::take(buffer), data))));
+            }
+            buffer.extend_from_slice(&data);
+        }
+        if buffer.is_empty() {
+            return Poll::Ready(None);
+        }
+        Poll::Ready(Some(Ok(mem::take(buffer).freeze())))
+    }
+
     /// Polls the next frame, subject to the timeouts.
     fn poll_incoming(
         &mut self,
@@ -216,31 +239,15 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        loop {
-            let next_frame = ready!(self.poll_incoming(cx));
-            // Once the mark is dealt with, or if the body is not text, frames pass unchanged.
-            let Some(mut bom_buffer) = self.bom_buffer.take() else {
-                return Poll::Ready(next_frame);
-            };
-            let new_bytes = match next_frame {
-                // The body has ended before the length of a mark: pass on the buffered bytes, if any.
-                None if bom_buffer.is_empty() => return Poll::Ready(None),
-                None => Bytes::new(),
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
-                Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) if bom_buffer.len() + data.len() < BOM_UTF8.len() => {
-                        bom_buffer.extend_from_slice(&data);
-                        self.bom_buffer = Some(bom_buffer);
-                        continue;
-                    }
-                    Ok(data) => data,
-                    // Trailers follow the last data, so the body has ended in this case too.
-                    Err(_trailers) => Bytes::new(),
-                },
-            };
-            let prefix = concatenate(bom_buffer, new_bytes);
-            return Poll::Ready(Some(strip_bom(prefix).map(Frame::data)));
-        }
+        // Once the mark is dealt with, or if the body is not text, frames pass unchanged.
+        let Some(mut bom_buffer) = self.bom_buffer.take() else {
+            return self.poll_incoming(cx);
+        };
+        let Poll::Ready(start) = self.poll_text_start(cx, &mut bom_buffer) else {
+            self.bom_buffer = Some(bom_buffer);
+            return Poll::Pending;
+        };
+        Poll::Ready(start.map(|start| start.and_then(strip_bom).map(Frame::data)))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -117,26 +117,24 @@ impl AsyncWrite for TrackedStream {
             since: Instant::now(),
             silence: Box::pin(sleep(SILENCE_MAX)),
         });
+        lingering.poll_discard_input(&mut this.stream, cx).map(Ok)
+    }
+}
+
+impl LingerState {
+    /// Discards input until the client closes its side or is silent for `SILENCE_MAX`, or still sends after `LINGER_MAX`.
+    fn poll_discard_input(&mut self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<()> {
         let mut discarded = [0; 16 * 1024];
         loop {
             let mut buf = ReadBuf::new(&mut discarded);
-            match Pin::new(&mut this.stream).poll_read(cx, &mut buf) {
-                // The client has closed it, too, or is gone.
-                Poll::Ready(Ok(())) if buf.filled().is_empty() => return Poll::Ready(Ok(())),
-                Poll::Ready(Err(_)) => return Poll::Ready(Ok(())),
-                Poll::Ready(Ok(())) if lingering.since.elapsed() < LINGER_MAX => {
-                    lingering
-                        .silence
-                        .as_mut()
-                        .reset(Instant::now() + SILENCE_MAX);
-                }
-                // The client still sends after `LINGER_MAX`.
-                Poll::Ready(Ok(())) => return Poll::Ready(Ok(())),
-                Poll::Pending => {
-                    ready!(lingering.silence.as_mut().poll(cx));
-                    return Poll::Ready(Ok(()));
-                }
+            let Poll::Ready(read) = Pin::new(&mut *stream).poll_read(cx, &mut buf) else {
+                return self.silence.as_mut().poll(cx);
+            };
+            let is_closed = read.is_err() || buf.filled().is_empty();
+            if is_closed || self.since.elapsed() >= LINGER_MAX {
+                return Poll::Ready(());
             }
+            self.silence.as_mut().reset(Instant::now() + SILENCE_MAX);
         }
     }
 }
