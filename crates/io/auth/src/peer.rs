@@ -61,15 +61,11 @@ impl PeerNames {
         needs_certificate: bool,
     ) -> Result<Option<PeerCaller>, PeerRefusal> {
         let identity = head.extensions.get().and_then(Transport::identity);
-        let certified_cluster = match identity {
-            Some(Identity::Client(name)) => name.strip_suffix(CERTIFICATE_SUFFIX),
-            _ => None,
-        };
         let claimed_cluster = head
             .headers
             .get(CLUSTER_HEADER)
             .map(|it| it.to_str().unwrap_or_default());
-        if let Some(cluster) = certified_cluster
+        if let Some(cluster) = certified_cluster(identity)
             && claimed_cluster != Some(cluster)
         {
             return Err(PeerRefusal::MisusedCertificate(cluster.to_owned()));
@@ -86,21 +82,33 @@ impl PeerNames {
                 principal: None,
             }));
         }
-        let principal = if matches!(identity, Some(Identity::Master(_))) {
-            // One of our masters has forwarded the request, so the principal already begins with `CLUSTER:`.
-            let prefix = principal(cluster, None);
-            forwarded_principal(head).filter(|name| name.starts_with(&prefix))
-        } else if certified_cluster.is_some() {
-            Some(principal(cluster, forwarded_principal(head).as_deref()))
-        } else {
-            None
-        };
-        if principal.is_none() {
+        let Some(principal) = proven_principal(head, identity, cluster) else {
             return Err(PeerRefusal::NoCertificate(cluster.to_owned()));
-        }
+        };
         Ok(Some(PeerCaller {
             cluster: cluster.to_owned(),
-            principal,
+            principal: Some(principal),
         }))
+    }
+}
+
+/// `east` for a client certificate for `east@peer-cluster`.
+fn certified_cluster(identity: Option<&Identity>) -> Option<&str> {
+    match identity {
+        Some(Identity::Client(name)) => name.strip_suffix(CERTIFICATE_SUFFIX),
+        _ => None,
+    }
+}
+
+/// The principal of a request from `cluster`, if it came with the certificate of a peer or of one of our masters.
+fn proven_principal(head: &Parts, identity: Option<&Identity>, cluster: &str) -> Option<String> {
+    if matches!(identity, Some(Identity::Master(_))) {
+        // One of our masters has forwarded the request, so the principal already begins with `CLUSTER:`.
+        let prefix = principal(cluster, None);
+        forwarded_principal(head).filter(|name| name.starts_with(&prefix))
+    } else if certified_cluster(identity).is_some() {
+        Some(principal(cluster, forwarded_principal(head).as_deref()))
+    } else {
+        None
     }
 }
