@@ -21,6 +21,9 @@ use crate::supervisor::PortTarget;
 /// The kernel lowers it to `net.core.somaxconn` (listen(2)).
 const BACKLOG: i32 = 65_535;
 
+/// The addresses to listen on, each with its gateway if it is one.
+type Hosts = BTreeMap<IpAddr, Option<Gateway>>;
+
 struct Listener {
     gateway: Option<Gateway>,
     acceptor: JoinHandle<()>,
@@ -68,32 +71,9 @@ impl Listeners {
         gateways: &[Gateway],
     ) {
         self.set_backends(targets);
-        // The addresses to listen on, each with its gateway if it is one.
-        let mut hosts = BTreeMap::from([(IpAddr::from(Ipv4Addr::LOCALHOST), None)]);
-        hosts.extend(gateways.iter().map(|&it| (it.address().into(), Some(it))));
-        hosts.extend(self.exposed_ip.map(|ip| (ip, None)));
-
-        let obsolete = Vec::from_iter(self.bound.extract_if(.., |address, listener| {
-            let is_port_wanted = targets.contains_key(&address.port());
-            let is_host_unchanged = hosts.get(&address.ip()) == Some(&listener.gateway);
-            !is_port_wanted || !is_host_unchanged
-        }));
-        for (address, listener) in obsolete {
-            listener.close().await;
-            socket_store::remove(address).await;
-        }
-        self.bind_errors.clear();
-        for (host, gateway) in hosts {
-            for &number in targets.keys() {
-                let address = SocketAddr::new(host, number);
-                if self.bound.contains_key(&address) {
-                    continue;
-                }
-                if let Err(error) = self.open(address, gateway).await {
-                    self.bind_errors.insert(address, error);
-                }
-            }
-        }
+        let hosts = self.hosts(gateways);
+        self.close_obsolete(targets, &hosts).await;
+        self.open_missing(targets, hosts).await;
         // The inherited sockets that `open` has not taken are no longer needed.
         for address in std::mem::take(&mut self.inherited.0).into_keys() {
             socket_store::remove(address).await;
@@ -117,6 +97,40 @@ impl Listeners {
                 .entry(number)
                 .or_insert_with(new_port)
                 .set_backends(&target.backends);
+        }
+    }
+
+    fn hosts(&self, gateways: &[Gateway]) -> Hosts {
+        let mut hosts = BTreeMap::from([(IpAddr::from(Ipv4Addr::LOCALHOST), None)]);
+        hosts.extend(gateways.iter().map(|&it| (it.address().into(), Some(it))));
+        hosts.extend(self.exposed_ip.map(|ip| (ip, None)));
+        hosts
+    }
+
+    async fn close_obsolete(&mut self, targets: &BTreeMap<u16, PortTarget>, hosts: &Hosts) {
+        let obsolete = Vec::from_iter(self.bound.extract_if(.., |address, listener| {
+            let is_port_wanted = targets.contains_key(&address.port());
+            let is_host_unchanged = hosts.get(&address.ip()) == Some(&listener.gateway);
+            !is_port_wanted || !is_host_unchanged
+        }));
+        for (address, listener) in obsolete {
+            listener.close().await;
+            socket_store::remove(address).await;
+        }
+    }
+
+    async fn open_missing(&mut self, targets: &BTreeMap<u16, PortTarget>, hosts: Hosts) {
+        self.bind_errors.clear();
+        for (host, gateway) in hosts {
+            for &number in targets.keys() {
+                let address = SocketAddr::new(host, number);
+                if self.bound.contains_key(&address) {
+                    continue;
+                }
+                if let Err(error) = self.open(address, gateway).await {
+                    self.bind_errors.insert(address, error);
+                }
+            }
         }
     }
 

@@ -30,25 +30,16 @@ struct Rotation {
 }
 
 impl Rotation {
-    /// Picks the next backend that this connection has not `tried`. The first choice is one that is not avoided and is
-    /// on an untried machine, the second any that is not avoided, the last an avoided one.
+    /// Picks the next backend that this connection has not `tried`.
     fn pick(&mut self, tried: &[SocketAddr], now: Instant) -> Option<SocketAddr> {
-        let count = self.backends.len();
-        let mut candidates = (self.next..self.next + count)
-            .map(|index| (index % count, self.backends[index % count]))
-            .filter(|(_, backend)| !tried.contains(backend));
-        let mut not_avoided = candidates.clone().filter(|(_, backend)| {
-            self.avoided_until
-                .get(backend)
-                .is_none_or(|&until| until <= now)
-        });
         // A dead machine may have several instances, and each would cost a timeout.
-        let on_untried_machine = not_avoided
-            .clone()
-            .find(|(_, backend)| tried.iter().all(|failed| failed.ip() != backend.ip()));
-        let (index, backend) = on_untried_machine
-            .or_else(|| not_avoided.next())
-            .or_else(|| candidates.next())?;
+        let is_on_untried_machine =
+            |backend: SocketAddr| tried.iter().all(|failed| failed.ip() != backend.ip());
+        let index = self
+            .find_next(|it| is_on_untried_machine(it) && !self.is_avoided(it, now))
+            .or_else(|| self.find_next(|it| !tried.contains(&it) && !self.is_avoided(it, now)))
+            .or_else(|| self.find_next(|it| !tried.contains(&it)))?;
+        let backend = self.backends[index];
         self.next = index + 1;
         // If the backend has failed before, others keep avoiding it while this connection finds out whether it has
         // recovered.
@@ -56,6 +47,20 @@ impl Rotation {
             *until = now + AVOIDANCE;
         }
         Some(backend)
+    }
+
+    /// The index of the first suitable backend, in one round from `next`.
+    fn find_next(&self, is_suitable: impl Fn(SocketAddr) -> bool) -> Option<usize> {
+        let count = self.backends.len();
+        (self.next..self.next + count)
+            .map(|index| index % count)
+            .find(|&index| is_suitable(self.backends[index]))
+    }
+
+    fn is_avoided(&self, backend: SocketAddr, now: Instant) -> bool {
+        self.avoided_until
+            .get(&backend)
+            .is_some_and(|&until| now < until)
     }
 }
 
