@@ -45,35 +45,9 @@ const STANDARD_SCALARS: [&str; 4] = ["disk", "mem", "gpus", "cpus"];
 
 impl Serialize for ResourceTotals {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut standard_totals = [Milli::ZERO; STANDARD_SCALARS.len()];
-        // The other totals, by name and by whether they are revocable.
-        let mut others: BTreeMap<(&str, bool), Value> = BTreeMap::new();
-        for entry in self.0.entries() {
-            let name = entry.key.name.as_str();
-            // A shared resource counts once, however many tasks use it.
-            let copies = if entry.key.shared { 1 } else { entry.copies };
-            let value = match &entry.value {
-                Value::Scalar(amount) => {
-                    Value::Scalar(Milli(amount.0.saturating_mul(i64::from(copies))))
-                }
-                other => other.clone(),
-            };
-            if let Value::Scalar(amount) = &value
-                && !entry.key.revocable
-                && let Some(at) = STANDARD_SCALARS
-                    .iter()
-                    .position(|standard| *standard == name)
-            {
-                standard_totals[at] += *amount;
-                continue;
-            }
-            others
-                .entry((name, entry.key.revocable))
-                .and_modify(|total| *total = merge_values(total, &value))
-                .or_insert(value);
-        }
+        let Sums { standard, others } = sum_by_name(&self.0);
         let mut map = serializer.serialize_map(None)?;
-        for (name, amount) in STANDARD_SCALARS.iter().zip(standard_totals) {
+        for (name, amount) in STANDARD_SCALARS.iter().zip(standard) {
             map.serialize_entry(name, &amount.to_f64())?;
         }
         for ((name, revocable), value) in others {
@@ -86,6 +60,46 @@ impl Serialize for ResourceTotals {
             }
         }
         map.end()
+    }
+}
+
+struct Sums<'a> {
+    /// The amounts of `STANDARD_SCALARS` that are not revocable.
+    standard: [Milli; STANDARD_SCALARS.len()],
+    /// By name and by whether they are revocable.
+    others: BTreeMap<(&'a str, bool), Value>,
+}
+
+fn sum_by_name(resources: &Resources) -> Sums<'_> {
+    let mut standard_totals = [Milli::ZERO; STANDARD_SCALARS.len()];
+    let mut others: BTreeMap<(&str, bool), Value> = BTreeMap::new();
+    for entry in resources.entries() {
+        let name = entry.key.name.as_str();
+        // A shared resource counts once, however many tasks use it.
+        let copies = if entry.key.shared { 1 } else { entry.copies };
+        let value = match &entry.value {
+            Value::Scalar(amount) => {
+                Value::Scalar(Milli(amount.0.saturating_mul(i64::from(copies))))
+            }
+            other => other.clone(),
+        };
+        if let Value::Scalar(amount) = &value
+            && !entry.key.revocable
+            && let Some(at) = STANDARD_SCALARS
+                .iter()
+                .position(|standard| *standard == name)
+        {
+            standard_totals[at] += *amount;
+            continue;
+        }
+        others
+            .entry((name, entry.key.revocable))
+            .and_modify(|total| *total = merge_values(total, &value))
+            .or_insert(value);
+    }
+    Sums {
+        standard: standard_totals,
+        others,
     }
 }
 
