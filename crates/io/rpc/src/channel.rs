@@ -10,6 +10,7 @@ use hyper_util::rt::TokioIo;
 use regency_runtime::net::{self, from_tokio};
 use regency_tls::{Connector, Mode, Stream};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt as _;
 
@@ -106,30 +107,31 @@ pub(crate) fn endpoint(address: &str) -> Result<Endpoint, AddressError> {
 /// Opens a connection, with TLS if the settings have it. `connect_timeout` covers only TCP, and the handshake has its
 /// own timeout: a master to which all agents reconnect at the same time is busy, not down.
 pub(crate) async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<TokioIo<Stream>> {
-    let mut tcp = HttpConnector::new();
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(settings.connect_timeout));
     let address = uri.authority().map_or("", |authority| authority.as_str());
-    let dial = || async {
-        if regency_runtime::simulated() {
-            let connecting = net::TcpStream::connect(address);
-            return tokio::time::timeout(settings.connect_timeout, connecting).await?;
-        }
-        if let Some(socket) = settings.socket {
-            let connecting =
-                tokio::time::timeout(settings.connect_timeout, TcpStream::connect(socket));
-            let stream = connecting.await??;
-            stream.set_nodelay(true)?;
-            return Ok::<_, io::Error>(from_tokio(stream));
-        }
-        let stream = tcp.clone().oneshot(uri.clone()).await;
-        Ok(from_tokio(stream.map_err(io::Error::other)?.into_inner()))
-    };
-    settings
-        .connector
-        .connect(address, dial)
-        .await
-        .map(TokioIo::new)
+    let dial = || connect_tcp(&uri, address, &settings);
+    let stream = settings.connector.connect(address, dial).await?;
+    Ok(TokioIo::new(stream))
+}
+
+/// `address` is the "host:port" of `uri`.
+async fn connect_tcp(
+    uri: &Uri,
+    address: &str,
+    settings: &ChannelSettings,
+) -> io::Result<net::TcpStream> {
+    if regency_runtime::simulated() {
+        return timeout(settings.connect_timeout, net::TcpStream::connect(address)).await?;
+    }
+    if let Some(socket) = settings.socket {
+        let stream = timeout(settings.connect_timeout, TcpStream::connect(socket)).await??;
+        stream.set_nodelay(true)?;
+        return Ok(from_tokio(stream));
+    }
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    connector.set_connect_timeout(Some(settings.connect_timeout));
+    let stream = connector.oneshot(uri.clone()).await;
+    Ok(from_tokio(stream.map_err(io::Error::other)?.into_inner()))
 }
 
 /// Makes a connection to `address` ("host:port") and closes it again.
