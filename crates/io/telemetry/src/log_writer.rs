@@ -51,8 +51,8 @@ impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let prefixed = systemd::is_journal().then(|| systemd::with_priority(self.0, line));
         let mut writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_written = writer.write(&mut io::stderr(), prefixed.as_deref().unwrap_or(line))?;
-        if !is_written {
+        let outcome = writer.write(&mut io::stderr(), prefixed.as_deref().unwrap_or(line))?;
+        if outcome == LineOutcome::Dropped {
             N_DROPPED.fetch_add(1, Relaxed);
         }
         Ok(line.len())
@@ -61,6 +61,13 @@ impl Write for LogWriter {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LineOutcome {
+    Written,
+    /// All of the line, or its end.
+    Dropped,
 }
 
 struct LineWriter {
@@ -87,24 +94,22 @@ impl LineWriter {
         }
     }
 
-    /// Returns whether the line was written.
-    fn write(&mut self, out: &mut (impl Write + AsFd), line: &[u8]) -> io::Result<bool> {
-        let are_drops_reported = self.report_drops(out)?;
-        let is_written = if are_drops_reported {
+    fn write(&mut self, out: &mut (impl Write + AsFd), line: &[u8]) -> io::Result<LineOutcome> {
+        self.try_report_drops(out)?;
+        let outcome = if self.n_unreported_drops == 0 {
             self.write_chunks(out, line)?
         } else {
-            false
+            LineOutcome::Dropped
         };
-        if !is_written {
+        if outcome == LineOutcome::Dropped {
             self.n_unreported_drops += 1;
         }
-        Ok(is_written)
+        Ok(outcome)
     }
 
-    /// Returns whether the reader knows of all dropped lines.
-    fn report_drops(&mut self, out: &mut (impl Write + AsFd)) -> io::Result<bool> {
+    fn try_report_drops(&mut self, out: &mut (impl Write + AsFd)) -> io::Result<()> {
         if self.n_unreported_drops == 0 {
-            return Ok(true);
+            return Ok(());
         }
         let message = format!(
             "{} log lines were dropped: standard error was not read",
@@ -112,26 +117,30 @@ impl LineWriter {
         );
         let line = direct_stderr::line(log_format(), &message);
         let start = if self.is_mid_line { "\n" } else { "" };
-        let is_written = self.write_chunks(out, format!("{start}{line}\n").as_bytes())?;
-        if is_written {
+        let outcome = self.write_chunks(out, format!("{start}{line}\n").as_bytes())?;
+        if outcome == LineOutcome::Written {
             self.n_unreported_drops = 0;
         }
-        Ok(is_written)
+        Ok(())
     }
 
-    /// Writes a line in pieces that cannot block. Returns whether all of it was written.
-    fn write_chunks(&mut self, out: &mut (impl Write + AsFd), line: &[u8]) -> io::Result<bool> {
+    /// Writes a line in pieces that cannot block.
+    fn write_chunks(
+        &mut self,
+        out: &mut (impl Write + AsFd),
+        line: &[u8],
+    ) -> io::Result<LineOutcome> {
         for chunk in line.chunks(CHUNK_BYTES) {
             if !is_writable(out, Duration::ZERO)? {
                 let became_writable = self.wait_for_reader(out)?;
                 if !became_writable {
-                    return Ok(false);
+                    return Ok(LineOutcome::Dropped);
                 }
             }
             out.write_all(chunk)?;
             self.is_mid_line = !chunk.ends_with(b"\n");
         }
-        Ok(true)
+        Ok(LineOutcome::Written)
     }
 
     /// Waits for the reader, for what this period has left of `WAIT_MAX`. Returns whether `out` became writable.
@@ -178,7 +187,9 @@ mod tests {
         let mut writer = LineWriter::new();
         // Longer than a chunk, so that the last one is torn.
         let line = "x".repeat(3 * CHUNK_BYTES - 1) + "\n";
-        let mut write = |line: &str| writer.write(&mut pipe, line.as_bytes()).expect("no error");
+        let mut write = |line: &str| {
+            writer.write(&mut pipe, line.as_bytes()).expect("no error") == LineOutcome::Written
+        };
         let mut n_written = 0;
         while write(&line) {
             n_written += 1;
