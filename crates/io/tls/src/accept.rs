@@ -132,31 +132,42 @@ impl Acceptor {
             }
             Err(error) => Err((io::Error::other(error), tcp)),
         };
-        let (error, mut tcp) = match accepted {
-            Ok(stream) => {
-                return Accepted::Open(Stream::tls(stream, shared, CertificateUsage::Client));
+        match accepted {
+            Ok(stream) => Accepted::Open(Stream::tls(stream, shared, CertificateUsage::Client)),
+            Err((error, tcp)) => {
+                self.close_after_failed_handshake(shared, tcp, peer, &error)
+                    .await;
+                Accepted::Closed
             }
-            Err(failed) => failed,
-        };
-        let Some(cause) = tls_error(&error) else {
+        }
+    }
+
+    async fn close_after_failed_handshake(
+        &self,
+        shared: &SharedTlsState,
+        mut tcp: TcpStream,
+        peer: SocketAddr,
+        error: &io::Error,
+    ) {
+        let Some(cause) = tls_error(error) else {
             // The client went away.
-            return Accepted::Closed;
+            return;
         };
-        let (reason, detail) = if let Some(refusal) = certificate_refusal(&error) {
-            (refusal.metric_label(), format!("its certificate {refusal}"))
+        if let Some(refusal) = certificate_refusal(error) {
+            let detail = format!("its certificate {refusal}");
+            self.record_refusal(shared, peer, refusal.metric_label(), &detail);
         } else if matches!(cause, rustls::Error::NoCertificatesPresented) {
-            ("no_certificate", "it has no certificate".to_owned())
+            self.record_refusal(shared, peer, "no_certificate", "it has no certificate");
         } else {
-            ("handshake", format!("TLS handshake failed: {cause}"))
-        };
-        self.record_refusal(shared, peer, reason, &detail);
+            let detail = format!("TLS handshake failed: {cause}");
+            self.record_refusal(shared, peer, "handshake", &detail);
+        }
         // Discard the client's input until it has read the alert and closes. The connection ends in any case.
         let _ = timeout(
             ALERT_LINGER,
             tokio::io::copy(&mut tcp, &mut tokio::io::sink()),
         )
         .await;
-        Accepted::Closed
     }
 
     fn record_refusal(

@@ -209,7 +209,6 @@ impl<'a> Chain<'a> {
         // The number of CAs between the leaf and `ca`. Self-issued ones do not count against `pathlen`.
         let mut n_below = 0;
         for ca in self.cas() {
-            let constraints = &ca.constraints;
             let subject = &ca.subject.quoted_name;
             // A CA can be restricted to one cluster and to certain kinds of identity, such as masters or agents.
             if !ca.may_sign(self.leaf.cluster_identity.as_ref()) {
@@ -220,47 +219,71 @@ impl<'a> Chain<'a> {
             if now > ca.not_after + grace {
                 return Err(CertificateRefusal::IssuerExpired(ca.not_after));
             }
-            let is_root = ca.der == self.anchor.der;
-            let defect = if let Some(reason) = constraints.ca_defect(is_root) {
-                reason.to_owned()
-            } else if let Some(max) = constraints.path_length_max.filter(|max| n_below > *max) {
-                format!("allows {max} CAs below itself (pathlen), not {n_below}")
-            } else if !constraints.allows(usage) {
-                format!("lacks {usage} in extendedKeyUsage")
-            } else if let Some(oid) = &constraints.unknown_critical_oid {
-                format!("has the unknown critical extension {oid}")
-            } else if now < ca.not_before {
-                format!("is not valid before {}", format_date(ca.not_before))
-            } else {
-                n_below += u32::from(!ca.is_self_issued());
-                continue;
-            };
-            return Err(CertificateRefusal::Invalid(format!(
-                "depends on {subject}, which {defect}; use another CA"
-            )));
+            if let Some(defect) = self.defect_of_ca(ca, n_below, usage, now) {
+                return Err(CertificateRefusal::Invalid(format!(
+                    "depends on {subject}, which {defect}; use another CA"
+                )));
+            }
+            n_below += u32::from(!ca.is_self_issued());
         }
         Ok(())
     }
 
+    fn defect_of_ca(
+        &self,
+        ca: &Certificate,
+        n_below: u32,
+        usage: CertificateUsage,
+        now: u64,
+    ) -> Option<String> {
+        let constraints = &ca.constraints;
+        let is_root = ca.der == self.anchor.der;
+        let defect = if let Some(reason) = constraints.ca_defect(is_root) {
+            reason.to_owned()
+        } else if let Some(max) = constraints.path_length_max.filter(|max| n_below > *max) {
+            format!("allows {max} CAs below itself (pathlen), not {n_below}")
+        } else if !constraints.allows(usage) {
+            format!("lacks {usage} in extendedKeyUsage")
+        } else if let Some(oid) = &constraints.unknown_critical_oid {
+            format!("has the unknown critical extension {oid}")
+        } else if now < ca.not_before {
+            format!("is not valid before {}", format_date(ca.not_before))
+        } else {
+            return None;
+        };
+        Some(defect)
+    }
+
     fn refusal_from_webpki(&self, error: &Error) -> CertificateRefusal {
-        let has_pss = (self.certificates()).any(|it| it.signature_algorithm.name == RSA_PSS);
-        CertificateRefusal::Invalid(match error {
+        let invalid = |reason: &str| CertificateRefusal::Invalid(reason.to_owned());
+        match error {
             // The leaf was issued after an intermediate CA had expired.
-            Error::CertNotValidYet { .. } => return CertificateRefusal::IssuerExpired(self.ca_not_after()),
-            Error::NameConstraintViolation => "has a name that the nameConstraints of its CA exclude, or these \
-                 restrict URIs or directory names, which is not supported; use other names or another CA"
-                .to_owned(),
+            Error::CertNotValidYet { .. } => CertificateRefusal::IssuerExpired(self.ca_not_after()),
+            Error::NameConstraintViolation => invalid(
+                "has a name that the nameConstraints of its CA exclude, or these \
+                 restrict URIs or directory names, which is not supported; use other names or another CA",
+            ),
             Error::UnsupportedSignatureAlgorithmContext(_)
-            | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => if has_pss {
-                "is signed with RSA-PSS parameters that are not supported; sign with a salt as long as the \
-                     hash (rsa_pss_saltlen:digest)".to_owned()
-            } else {
-                format!("has an unsupported signature in its chain; use {SUPPORTED_ALGORITHMS}")
-            },
-            Error::UnsupportedCriticalExtension => "has a critical extension in its chain that is not supported, \
-                 such as certificatePolicies; issue it again without 'critical'"
-                .to_owned(),
-            other => format!("is invalid ({other}); replace it"),
-        })
+            | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+                CertificateRefusal::Invalid(self.unsupported_signature_message())
+            }
+            Error::UnsupportedCriticalExtension => invalid(
+                "has a critical extension in its chain that is not supported, \
+                 such as certificatePolicies; issue it again without 'critical'",
+            ),
+            other => CertificateRefusal::Invalid(format!("is invalid ({other}); replace it")),
+        }
+    }
+
+    fn unsupported_signature_message(&self) -> String {
+        let has_pss = self
+            .certificates()
+            .any(|it| it.signature_algorithm.name == RSA_PSS);
+        if has_pss {
+            "is signed with RSA-PSS parameters that are not supported; sign with a salt as long as the \
+             hash (rsa_pss_saltlen:digest)".to_owned()
+        } else {
+            format!("has an unsupported signature in its chain; use {SUPPORTED_ALGORITHMS}")
+        }
     }
 }

@@ -157,26 +157,7 @@ impl TlsFlags {
             };
         }
         variables.check_restrictions()?;
-        // The flag's value, or else that of the first of these variables that is set.
-        let required_path = |value: &Option<PathBuf>, flag: &str, names: &[&str]| {
-            let from_env = || {
-                names
-                    .iter()
-                    .find_map(|name| variables.value(name))
-                    .map(PathBuf::from)
-            };
-            value.clone().or_else(from_env).ok_or_else(|| {
-                let variable = names[0];
-                TlsError::Setting(format!(
-                    "--tls={mode} needs {flag} (or LIBPROCESS_SSL_{variable}); `regency tls` makes the files"
-                ))
-            })
-        };
-        let own = Some(KeyFiles {
-            cert: required_path(&self.tls_cert, "--tls-cert", &["CERT_FILE"])?,
-            key: required_path(&self.tls_key, "--tls-key", &["KEY_FILE"])?,
-        });
-        let ca = required_path(&self.tls_ca, "--tls-ca", &["CA_FILE", "CA_DIR"])?;
+        let files = self.resolve_files(mode, variables)?;
         let requires_client_certificate = match self.tls_require_client_cert {
             Some(value) => value,
             None => {
@@ -185,12 +166,38 @@ impl TlsFlags {
         };
         Ok(Some(Settings {
             mode,
-            files: Files { ca, own },
+            files,
             crl: self.tls_crl.clone(),
             required_identity: Some(required_identity),
             requires_client_certificate,
             handshake_timeout: self.tls_handshake_timeout,
         }))
+    }
+
+    /// Takes each path from its flag, or else from the first of its variables that is set.
+    fn resolve_files(
+        &self,
+        mode: Mode,
+        variables: &MesosVariables<impl Fn(&str) -> Option<String>>,
+    ) -> Result<Files, TlsError> {
+        let required_path = |value: &Option<PathBuf>, flag: &str, names: &[&str]| {
+            if let Some(path) = value {
+                return Ok(path.clone());
+            }
+            if let Some(path) = names.iter().find_map(|name| variables.value(name)) {
+                return Ok(PathBuf::from(path));
+            }
+            let variable = names[0];
+            Err(TlsError::Setting(format!(
+                "--tls={mode} needs {flag} (or LIBPROCESS_SSL_{variable}); `regency tls` makes the files"
+            )))
+        };
+        let own = Some(KeyFiles {
+            cert: required_path(&self.tls_cert, "--tls-cert", &["CERT_FILE"])?,
+            key: required_path(&self.tls_key, "--tls-key", &["KEY_FILE"])?,
+        });
+        let ca = required_path(&self.tls_ca, "--tls-ca", &["CA_FILE", "CA_DIR"])?;
+        Ok(Files { ca, own })
     }
 }
 

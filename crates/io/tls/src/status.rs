@@ -84,36 +84,25 @@ impl Status {
     /// outdated revocation list.
     #[must_use]
     pub fn expiry_warning(&self, now_ms: u64) -> Option<String> {
-        let own_end_ms = self.expires_ms?;
-        let ca_end_ms = self.ca_expires_ms?;
-        let (first_end_ms, first_to_expire) = if own_end_ms < ca_end_ms {
-            (own_end_ms, "certificate")
-        } else {
-            (ca_end_ms, "CA")
+        let own = Expiry {
+            subject: "certificate",
+            at_ms: self.expires_ms?,
         };
-        let first_end_seconds = first_end_ms / 1000;
-        let now_seconds = now_ms / 1000;
-        if now_seconds > first_end_seconds {
-            return Some(format!(
-                "{first_to_expire} expired at {}: clients refuse it, masters and agents from {}; replace it now",
-                format_date(first_end_seconds),
-                format_date(first_end_seconds + EXPIRY_GRACE.as_secs())
-            ));
+        let ca = Expiry {
+            subject: "CA",
+            at_ms: self.ca_expires_ms?,
+        };
+        let first = if own.at_ms < ca.at_ms { own } else { ca };
+        if let Some(warning) = first.warning_if_past(now_ms) {
+            return Some(warning);
         }
-        // Nothing has expired yet. Warn ahead of time about what an operator has to replace.
-        let (replace_by_seconds, to_replace) = match &self.renewal {
-            RenewalStatus::Manual => (first_end_seconds, first_to_expire),
+        let warning = match &self.renewal {
+            RenewalStatus::Manual => first.warning_if_near(now_ms),
             // The process replaces its own certificate, so only the CA needs an operator.
-            RenewalStatus::Automatic => (ca_end_ms / 1000, "CA"),
-            RenewalStatus::Overdue(warning) => return Some(warning.clone()),
+            RenewalStatus::Automatic => ca.warning_if_near(now_ms),
+            RenewalStatus::Overdue(warning) => Some(warning.clone()),
         };
-        if now_seconds + EXPIRY_WARNING.as_secs() > replace_by_seconds {
-            return Some(format!(
-                "{to_replace} expires at {}; replace it",
-                format_date(replace_by_seconds)
-            ));
-        }
-        self.outdated_crl_warning(now_ms)
+        warning.or_else(|| self.outdated_crl_warning(now_ms))
     }
 
     fn outdated_crl_warning(&self, now_ms: u64) -> Option<String> {
@@ -121,6 +110,40 @@ impl Status {
         Some(format!(
             "revocation list is outdated since {} and still in force; install a newer one",
             format_date(due)
+        ))
+    }
+}
+
+/// The end of a process's certificate, or of its CA.
+#[derive(Clone, Copy)]
+struct Expiry {
+    subject: &'static str,
+    at_ms: u64,
+}
+
+impl Expiry {
+    fn warning_if_past(self, now_ms: u64) -> Option<String> {
+        let at_seconds = self.at_ms / 1000;
+        if now_ms / 1000 <= at_seconds {
+            return None;
+        }
+        Some(format!(
+            "{} expired at {}: clients refuse it, masters and agents from {}; replace it now",
+            self.subject,
+            format_date(at_seconds),
+            format_date(at_seconds + EXPIRY_GRACE.as_secs())
+        ))
+    }
+
+    fn warning_if_near(self, now_ms: u64) -> Option<String> {
+        let at_seconds = self.at_ms / 1000;
+        if now_ms / 1000 + EXPIRY_WARNING.as_secs() <= at_seconds {
+            return None;
+        }
+        Some(format!(
+            "{} expires at {}; replace it",
+            self.subject,
+            format_date(at_seconds)
         ))
     }
 }

@@ -169,21 +169,8 @@ impl TrustStore {
         usage: CertificateUsage,
         now: u64,
     ) -> Result<u64, CertificateRefusal> {
-        let cluster_identity = leaf.cluster_identity.as_ref();
-        if let (Some(cluster_identity), Some(own)) = (cluster_identity, &self.cluster)
-            && cluster_identity.cluster != *own
-        {
-            return Err(CertificateRefusal::WrongCluster {
-                theirs: cluster_identity.cluster.clone(),
-                own: own.clone(),
-            });
-        }
-        let grace = match cluster_identity.map(|cluster_identity| &cluster_identity.identity) {
-            Some(Identity::Master(_) | Identity::Agent(_)) if self.is_master_or_agent => {
-                EXPIRY_GRACE.as_secs()
-            }
-            _ => 0,
-        };
+        self.check_cluster(leaf)?;
+        let grace = self.grace_seconds(leaf);
         if now < leaf.not_before {
             return Err(CertificateRefusal::NotYetValid(leaf.not_before));
         }
@@ -196,6 +183,28 @@ impl TrustStore {
         let candidates = not_in_store.chain(&self.intermediates).collect();
         let search = ChainSearch::run(leaf, candidates, &self.anchors);
         self.verify_chains(&search, usage, now, grace)
+    }
+
+    fn check_cluster(&self, leaf: &Certificate) -> Result<(), CertificateRefusal> {
+        if let (Some(theirs), Some(own)) = (&leaf.cluster_identity, &self.cluster)
+            && theirs.cluster != *own
+        {
+            return Err(CertificateRefusal::WrongCluster {
+                theirs: theirs.cluster.clone(),
+                own: own.clone(),
+            });
+        }
+        Ok(())
+    }
+
+    /// The time for which `leaf` and its CAs are still accepted after they expire.
+    fn grace_seconds(&self, leaf: &Certificate) -> u64 {
+        match leaf.cluster_identity.as_ref().map(|it| &it.identity) {
+            Some(Identity::Master(_) | Identity::Agent(_)) if self.is_master_or_agent => {
+                EXPIRY_GRACE.as_secs()
+            }
+            _ => 0,
+        }
     }
 
     /// Verifies each chain of CAs that leads from the leaf to an anchor, and returns when the first CA of the

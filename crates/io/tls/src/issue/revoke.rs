@@ -43,14 +43,19 @@ impl Authority {
                 ),
             ));
         }
+        self.add_to_revocation_list(&ca, &certificate.serial)?;
+        Ok(name.identity.clone())
+    }
+
+    fn add_to_revocation_list(&self, ca: &SigningCa, serial: &[u8]) -> Result<(), TlsError> {
         let path = self.revocation_lists();
         let existing_lists = if path.exists() {
             PemFile::read_revocation_lists(&path)?.revocation_lists()?
         } else {
             Vec::new()
         };
-        let mut text = String::new();
-        let mut revoked = BTreeMap::from([(certificate.serial.clone(), now_seconds())]);
+        let mut lists_of_other_cas = String::new();
+        let mut revoked = BTreeMap::from([(serial.to_vec(), now_seconds())]);
         for der in existing_lists {
             let list = RevocationList::parse(&der, &[&ca.certificate]).map_err(|reason| {
                 TlsError::file(
@@ -61,13 +66,11 @@ impl Authority {
             if list.issuer.matches(&ca.certificate.subject) {
                 revoked.extend(list.revoked);
             } else {
-                // The list of another CA is copied unchanged.
-                text += &revocation_list_pem(&der);
+                lists_of_other_cas += &revocation_list_pem(&der);
             }
         }
-        text += &sign_revocation_list(&ca, revoked).map_err(TlsError::internal)?;
-        write_file(&path, &text, PUBLIC_FILE_MODE)?;
-        Ok(name.identity.clone())
+        let own_list = sign_revocation_list(ca, revoked).map_err(TlsError::internal)?;
+        write_file(&path, &(lists_of_other_cas + &own_list), PUBLIC_FILE_MODE)
     }
 }
 
