@@ -36,31 +36,9 @@ impl<D: Driver> FaultInjector<'_, D> {
     /// whole state repeatedly. Their receive buffers are tiny, so the data waits in the masters.
     pub(super) async fn slow_readers(&mut self, duration: Duration) -> anyhow::Result<FaultEffect> {
         let n_closed_before = self.total_slow_streams_closed().await;
-        let mut streams = Vec::new();
-        for address in self.record.addresses() {
-            let states = format!("GET /state HTTP/1.1\r\nHost: {address}\r\n\r\n");
-            let requests = [
-                subscribe_request(&self.http, &address, "0"),
-                states.repeat(UNREAD_RESPONSES),
-            ];
-            for request in requests.iter().cycle().take(SLOW_READERS) {
-                let Ok(mut stream) = connect_with_small_buffer(&address).await else {
-                    continue;
-                };
-                if stream.write_all(request.as_bytes()).await.is_ok() {
-                    streams.push(stream);
-                }
-            }
-        }
+        let streams = self.connect_slow_readers().await;
         let framework_report = self.run_slow_framework(duration).await;
-        let mut n_full_buffers = 0;
-        for stream in &streams {
-            let mut buffer = [0; RECEIVE_BYTES as usize];
-            let peek = tokio::time::timeout(Duration::from_millis(1), stream.peek(&mut buffer));
-            let is_full =
-                matches!(peek.await, Ok(Ok(n_unread)) if n_unread >= SEGMENT_BYTES as usize);
-            n_full_buffers += u64::from(is_full);
-        }
+        let n_full_buffers = count_full_buffers(&streams).await;
         let n_closed = self
             .total_slow_streams_closed()
             .await
@@ -79,6 +57,26 @@ impl<D: Driver> FaultInjector<'_, D> {
                 streams.len()
             ),
         })
+    }
+
+    async fn connect_slow_readers(&self) -> Vec<TcpStream> {
+        let mut streams = Vec::new();
+        for address in self.record.addresses() {
+            let states = format!("GET /state HTTP/1.1\r\nHost: {address}\r\n\r\n");
+            let requests = [
+                subscribe_request(&self.http, &address, "0"),
+                states.repeat(UNREAD_RESPONSES),
+            ];
+            for request in requests.iter().cycle().take(SLOW_READERS) {
+                let Ok(mut stream) = connect_with_small_buffer(&address).await else {
+                    continue;
+                };
+                if stream.write_all(request.as_bytes()).await.is_ok() {
+                    streams.push(stream);
+                }
+            }
+        }
+        streams
     }
 
     /// A framework that sends requests during the fault and never reads the responses.
@@ -126,12 +124,8 @@ impl<D: Driver> FaultInjector<'_, D> {
             let mut wave = JoinSet::new();
             for address in self.record.addresses() {
                 for _ in 0..STORM_CLIENTS {
-                    let address = address.clone();
-                    wave.spawn(tokio::time::timeout(STORM_TIMEOUT, async move {
-                        let mut stream = TcpStream::connect(&address).await?;
-                        // Sends an incomplete request, and disconnects.
-                        stream.write_all(b"GET /state HTTP/1.1\r\n").await
-                    }));
+                    let client = send_incomplete_request(address.clone());
+                    wave.spawn(tokio::time::timeout(STORM_TIMEOUT, client));
                 }
             }
             for result in wave.join_all().await {
@@ -148,6 +142,22 @@ impl<D: Driver> FaultInjector<'_, D> {
             evidence: format!("{n_connected} connections, {n_refused} refused"),
         })
     }
+}
+
+async fn count_full_buffers(streams: &[TcpStream]) -> u64 {
+    let mut n_full_buffers = 0;
+    for stream in streams {
+        let mut buffer = [0; RECEIVE_BYTES as usize];
+        let peek = tokio::time::timeout(Duration::from_millis(1), stream.peek(&mut buffer));
+        let is_full = matches!(peek.await, Ok(Ok(n_unread)) if n_unread >= SEGMENT_BYTES as usize);
+        n_full_buffers += u64::from(is_full);
+    }
+    n_full_buffers
+}
+
+async fn send_incomplete_request(address: String) -> std::io::Result<()> {
+    let mut stream = TcpStream::connect(&address).await?;
+    stream.write_all(b"GET /state HTTP/1.1\r\n").await
 }
 
 /// Connects with a minimal receive buffer and segment size.

@@ -26,20 +26,20 @@ impl<D: Driver> FaultInjector<'_, D> {
         step: &Step,
         duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
-        let (fault, victim) = match step.nemesis {
+        let fault = match step.nemesis {
+            Nemesis::DiskStall => DiskFault::Stall,
+            Nemesis::DiskFull => DiskFault::Full,
+            _ => DiskFault::Error,
+        };
+        let victim = if fault == DiskFault::Stall {
             // A stall matters most on the leader, which still sends heartbeats.
-            Nemesis::DiskStall => match self.wait_for_leader().await {
-                Some(status) => (DiskFault::Stall, Member::master(status.node_id)),
-                None => return Ok(FaultEffect::none("no leader")),
-            },
-            other => {
-                let fault = match other {
-                    Nemesis::DiskFull => DiskFault::Full,
-                    _ => DiskFault::Error,
-                };
-                let victim = self.choose_members(Kind::Master, step.random_bits, 1);
-                (fault, *victim.first().context("no master")?)
-            }
+            let Some(leader) = self.wait_for_leader().await else {
+                return Ok(FaultEffect::none("no leader"));
+            };
+            Member::master(leader.node_id)
+        } else {
+            let chosen = self.choose_members(Kind::Master, step.random_bits, 1);
+            *chosen.first().context("no master")?
         };
         // A master that cannot write while it starts exits, as it should; that would count as a crash.
         if !self.wait_until_started(victim).await {

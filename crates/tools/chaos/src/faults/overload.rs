@@ -8,7 +8,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use super::{FaultEffect, FaultInjector, POLL_INTERVAL};
-use crate::driver::{Driver, Kind, ProcessState};
+use crate::driver::{Driver, Kind, Member, ProcessState};
 use crate::history::OverloadOutcome;
 use crate::status::leader;
 
@@ -43,23 +43,42 @@ impl<D: Driver> FaultInjector<'_, D> {
         let until = Instant::now() + duration;
         let mut n_stops = 0;
         while Instant::now() < until {
-            for master in &masters {
-                self.driver.freeze(*master).await?;
-            }
-            sleep(FREEZE_DURATION).await;
-            for master in &masters {
-                n_stops += u64::from(self.driver.observe(*master).await? == ProcessState::Frozen);
-            }
-            for master in &masters {
-                self.driver.thaw(*master).await?;
-            }
+            n_stops += self.freeze_and_thaw_all(&masters).await?;
             sleep(RUN_DURATION).await;
         }
+        self.record_recovery_from_overload(&before).await?;
+        Ok(FaultEffect {
+            targets: masters.iter().map(ToString::to_string).collect(),
+            n_observed_effects: n_stops,
+            evidence: format!(
+                "masters were stopped {n_stops} times for {} ms",
+                FREEZE_DURATION.as_millis()
+            ),
+        })
+    }
+
+    /// Returns how many masters were observed to be frozen.
+    async fn freeze_and_thaw_all(&mut self, masters: &[Member]) -> anyhow::Result<u64> {
+        for master in masters {
+            self.driver.freeze(*master).await?;
+        }
+        sleep(FREEZE_DURATION).await;
+        let mut n_frozen = 0;
+        for master in masters {
+            n_frozen += u64::from(self.driver.observe(*master).await? == ProcessState::Frozen);
+        }
+        for master in masters {
+            self.driver.thaw(*master).await?;
+        }
+        Ok(n_frozen)
+    }
+
+    async fn record_recovery_from_overload(&self, before: &Registrations) -> anyhow::Result<()> {
         let ended = Instant::now();
         let after = self.wait_until_all_connected().await?;
         let reconnected_after_ms = after.as_ref().map(|_| ended.elapsed().as_millis() as u64);
         // After a timeout the registrations are unknown, and no agent counts as marked unreachable.
-        let after = after.as_ref().unwrap_or(&before);
+        let after = after.as_ref().unwrap_or(before);
         // An agent was marked unreachable if it is missing, or has registered again.
         let marked_unreachable = before
             .iter()
@@ -69,14 +88,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             marked_unreachable: marked_unreachable.map(|(id, _)| id.clone()).collect(),
             reconnected_after_ms,
         });
-        Ok(FaultEffect {
-            targets: masters.iter().map(ToString::to_string).collect(),
-            n_observed_effects: n_stops,
-            evidence: format!(
-                "masters were stopped {n_stops} times for {} ms",
-                FREEZE_DURATION.as_millis()
-            ),
-        })
+        Ok(())
     }
 
     /// Waits until all masters follow one leader, to which all agents are attached; `None` on a timeout.

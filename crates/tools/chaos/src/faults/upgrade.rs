@@ -11,19 +11,25 @@ const LAST_UPGRADE_ONE_OF: u64 = 12;
 const AGENT_UPGRADE_ONE_OF: u64 = 3;
 
 /// The members that run the old program, and those that run the new one.
-type OldAndNew = (Vec<Member>, Vec<Member>);
+#[derive(Debug)]
+struct MembersByProgram {
+    old: Vec<Member>,
+    new: Vec<Member>,
+}
+
+/// A member to restart, with the old program or the new one.
+struct Restart {
+    member: Member,
+    to_old: bool,
+}
 
 impl<D: Driver> FaultInjector<'_, D> {
     /// Upgrades a member, or returns a master to the old program while another one still runs it.
     pub(super) async fn upgrade(&mut self, random_bits: u64) -> anyhow::Result<FaultEffect> {
-        let by_program = |members: Vec<Member>| -> OldAndNew {
-            members
-                .into_iter()
-                .partition(|member| self.driver.is_old(*member))
-        };
-        let masters = by_program(self.members_of_kind(Kind::Master));
-        let agents = by_program(self.members_of_kind(Kind::Agent));
-        let Some((member, to_old)) = choose_restart(&masters, &agents, random_bits) else {
+        let masters = self.members_by_program(Kind::Master);
+        let agents = self.members_by_program(Kind::Agent);
+        let Some(Restart { member, to_old }) = choose_restart(&masters, &agents, random_bits)
+        else {
             return Ok(FaultEffect::none("all members run the new program"));
         };
         let pid = self.driver.pid(member);
@@ -43,43 +49,57 @@ impl<D: Driver> FaultInjector<'_, D> {
             evidence: format!("{member} now runs the {program} program"),
         })
     }
-}
 
-/// Returns the member to restart, with `true` if it is to get the old program. Returns `None` once all members run the
-/// new program.
-///
-/// Three random decisions are drawn from the one number `random_bits`: agent or master, upgrade or downgrade, and which
-/// member. The number is divided after each decision, because otherwise the next decision would depend on the same
-/// remainder.
-fn choose_restart(
-    (old_masters, new_masters): &OldAndNew,
-    (old_agents, _): &OldAndNew,
-    random_bits: u64,
-) -> Option<(Member, bool)> {
-    let prefers_agent = random_bits.is_multiple_of(AGENT_UPGRADE_ONE_OF);
-    let random_bits = random_bits / AGENT_UPGRADE_ONE_OF;
-    if prefers_agent && !old_agents.is_empty() {
-        // Agents never go back: an older one cannot read newer checkpoints.
-        let to_old = false;
-        return one_of(old_agents, random_bits).map(|agent| (agent, to_old));
+    fn members_by_program(&self, kind: Kind) -> MembersByProgram {
+        let members = self.members_of_kind(kind).into_iter();
+        let (old, new) = members.partition(|member| self.driver.is_old(*member));
+        MembersByProgram { old, new }
     }
-    let is_last_old_master = old_masters.len() == 1 && !new_masters.is_empty();
-    let to_old = is_last_old_master && !random_bits.is_multiple_of(LAST_UPGRADE_ONE_OF);
-    let candidates = if to_old {
-        new_masters
-    } else if old_masters.is_empty() {
-        old_agents
-    } else {
-        old_masters
-    };
-    let random_bits = random_bits / LAST_UPGRADE_ONE_OF;
-    one_of(candidates, random_bits).map(|member| (member, to_old))
 }
 
-fn one_of(all: &[Member], random_bits: u64) -> Option<Member> {
-    let n = all.len() as u64;
-    let nth = usize::try_from(random_bits.checked_rem(n)?).ok()?;
-    all.get(nth).copied()
+/// Returns `None` once all members run the new program.
+fn choose_restart(
+    masters: &MembersByProgram,
+    agents: &MembersByProgram,
+    random_bits: u64,
+) -> Option<Restart> {
+    let mut random = RandomDraws(random_bits);
+    let prefers_agent = random.once_in(AGENT_UPGRADE_ONE_OF);
+    if prefers_agent && !agents.old.is_empty() {
+        // Agents never go back: an older one cannot read newer checkpoints.
+        return Some(Restart {
+            member: random.one_of(&agents.old)?,
+            to_old: false,
+        });
+    }
+    let may_upgrade_last_master = random.once_in(LAST_UPGRADE_ONE_OF);
+    let is_last_old_master = masters.old.len() == 1 && !masters.new.is_empty();
+    let to_old = is_last_old_master && !may_upgrade_last_master;
+    let candidates = if to_old {
+        &masters.new
+    } else if masters.old.is_empty() {
+        &agents.old
+    } else {
+        &masters.old
+    };
+    let member = random.one_of(candidates)?;
+    Some(Restart { member, to_old })
+}
+
+/// Independent draws from one random number: each uses the remainder of a division, and leaves the quotient.
+struct RandomDraws(u64);
+
+impl RandomDraws {
+    fn once_in(&mut self, n: u64) -> bool {
+        let is_hit = self.0.is_multiple_of(n);
+        self.0 /= n;
+        is_hit
+    }
+
+    fn one_of(self, all: &[Member]) -> Option<Member> {
+        let nth = usize::try_from(self.0.checked_rem(all.len() as u64)?).ok()?;
+        all.get(nth).copied()
+    }
 }
 
 #[cfg(test)]
@@ -88,28 +108,35 @@ mod tests {
 
     #[test]
     fn a_master_goes_back_only_while_another_one_is_old_and_all_are_new_in_the_end() {
-        let mut masters: Vec<Member> = (1..=3).map(Member::master).collect();
-        let mut old = (masters.split_off(1), masters);
-        let mut agents = ((1..=2).map(Member::agent).collect(), Vec::new());
+        let mut masters = MembersByProgram {
+            old: (2..=3).map(Member::master).collect(),
+            new: vec![Member::master(1)],
+        };
+        let mut agents = MembersByProgram {
+            old: (1..=2).map(Member::agent).collect(),
+            new: Vec::new(),
+        };
         let mut back = 0;
         let mut steps = 0;
-        while let Some((member, to_old)) = choose_restart(&old, &agents, steps * 7_919) {
+        while let Some(Restart { member, to_old }) =
+            choose_restart(&masters, &agents, steps * 7_919)
+        {
             let (from, to) = match (member.kind, to_old) {
-                (Kind::Master, false) => (&mut old.0, &mut old.1),
+                (Kind::Master, false) => (&mut masters.old, &mut masters.new),
                 (Kind::Master, true) => {
-                    assert!(!old.0.is_empty(), "the level has risen");
+                    assert!(!masters.old.is_empty(), "the level has risen");
                     back += 1;
-                    (&mut old.1, &mut old.0)
+                    (&mut masters.new, &mut masters.old)
                 }
-                (Kind::Agent, false) => (&mut agents.0, &mut agents.1),
+                (Kind::Agent, false) => (&mut agents.old, &mut agents.new),
                 (Kind::Agent, true) => panic!("{member} cannot read its checkpoints"),
             };
             from.retain(|one| *one != member);
             to.push(member);
             steps += 1;
-            assert!(steps < 1_000, "{old:?}, {agents:?}");
+            assert!(steps < 1_000, "{masters:?}, {agents:?}");
         }
         assert!(back > 0);
-        assert_eq!((old.1.len(), agents.1.len()), (3, 2));
+        assert_eq!((masters.new.len(), agents.new.len()), (3, 2));
     }
 }

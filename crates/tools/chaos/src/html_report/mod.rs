@@ -5,10 +5,12 @@
 //! one slice of time. The *old* program is the earlier release in a run that mixes two.
 
 mod plots;
+mod timeline;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use self::plots::{timeline, write_plots};
+use self::plots::write_plots;
+use self::timeline::timeline;
 use crate::outages::summarize;
 use crate::report::{Report, RunResult};
 

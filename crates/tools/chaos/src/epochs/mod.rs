@@ -1,9 +1,9 @@
-//! Epochs: the parts into which restores from a backup divide a run, and the merging of their reports.
+//! Epochs: the parts into which restores from a backup divide a run.
 //!
 //! Everything written after the backup is lost by design, so observations before and after a restore cannot be
 //! compared. Each epoch therefore has its own clients and history, recovers at its end, and is checked separately.
-//!
-//! A *nemesis* is a kind of fault, and a *strike* one injection of it.
+
+mod merge;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,12 +12,11 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use regency_client::Http;
 
+use self::merge::{add_injected_fault, append_report};
 use crate::driver::{Driver, Kind};
 use crate::faults::FaultInjector;
-use crate::history::History;
-use crate::invariants::Verdict;
 use crate::recorder::Recorder;
-use crate::report::{BUCKET_MS, FaultCoverage, InjectedFault, Report, RunResult};
+use crate::report::{InjectedFault, Report, RunResult};
 use crate::run::{self, RunPlan};
 use crate::scenario::Nemesis;
 use crate::schedule::Step;
@@ -54,25 +53,29 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
         let report = run::run(&next, driver).await;
         append_report(&mut merged, report, epoch.first_step, epoch_start_us);
     }
+    finish_report(merged, plan, harness_errors)
+}
+
+/// Gives the merged report the settings and the result of the whole run.
+fn finish_report(mut merged: Report, plan: &RunPlan, harness_errors: Vec<String>) -> Report {
     merged.scenario = plan.scenario.clone();
     merged.schedule = plan.schedule.clone();
     merged.run_for_ms = u64::try_from(plan.run_for.as_millis()).unwrap_or(u64::MAX);
     merged.seed = plan.seed;
     merged.kills_demanded = plan.kills;
-    let is_failure_final = has_failed(&merged) && harness_errors.is_empty();
-    if !is_failure_final {
-        // So far the result is that of the last epoch. Decide again from the merged data: a required fault that one
-        // epoch had no time for may have taken effect in another one.
-        let (result, reasons) = run::decide_result(
-            plan,
-            &merged.verdicts,
-            &merged.coverage,
-            &merged.history.leaders,
-            merged.kills,
-            harness_errors,
-        );
-        (merged.result, merged.reasons) = (result, reasons);
+    if has_failed(&merged) && harness_errors.is_empty() {
+        return merged;
     }
+    // So far the result is that of the last epoch. Decide again from the merged data: a required fault that one
+    // epoch had no time for may have taken effect in another one.
+    (merged.result, merged.reasons) = run::decide_result(
+        plan,
+        &merged.verdicts,
+        &merged.coverage,
+        &merged.history.leaders,
+        merged.kills,
+        harness_errors,
+    );
     merged
 }
 
@@ -162,114 +165,6 @@ fn rotate_ledger(ledger: &Path, number: usize) -> anyhow::Result<()> {
     }
     let aside = ledger.with_extension(number.to_string());
     std::fs::rename(ledger, &aside).with_context(|| format!("cannot create {}", aside.display()))
-}
-
-fn add_injected_fault(merged: &mut Report, mut fault: InjectedFault, at_us: u64) {
-    (fault.from_us, fault.to_us) = (fault.from_us + at_us, fault.to_us + at_us);
-    merged
-        .coverage
-        .entry(fault.nemesis)
-        .or_default()
-        .count(&fault);
-    merged.strikes.push(fault);
-}
-
-/// Merges the report of a later epoch, which began at step `first_step` and time `at_us` of the whole run.
-fn append_report(merged: &mut Report, later: Report, first_step: usize, at_us: u64) {
-    for mut fault in later.strikes {
-        fault.step += first_step;
-        (fault.from_us, fault.to_us) = (fault.from_us + at_us, fault.to_us + at_us);
-        merged.strikes.push(fault);
-    }
-    for (nemesis, FaultCoverage { tried, struck, .. }) in later.coverage {
-        let coverage = merged.coverage.entry(nemesis).or_default();
-        coverage.tried += tried;
-        coverage.struck += struck;
-    }
-    for (verdict, later) in merged.verdicts.iter_mut().zip(later.verdicts) {
-        add_verdict(verdict, later);
-    }
-    merged.kills += later.kills;
-    merged.ran_ms = at_us / 1000 + later.ran_ms;
-    if later.longest_outage_ms > merged.longest_outage_ms {
-        merged.longest_outage_ms = later.longest_outage_ms;
-        merged.longest_outage_at_ms = later.longest_outage_at_ms + at_us / 1000;
-    }
-    // Buckets count responses per interval. Those of the later epoch begin at the interval of its start.
-    let first_bucket = usize::try_from(at_us / 1000 / BUCKET_MS).unwrap_or_default();
-    merged.buckets.resize_with(first_bucket, Default::default);
-    merged.buckets.extend(later.buckets);
-    add_history(&mut merged.history, later.history, at_us);
-    (merged.result, merged.reasons) = (later.result, later.reasons);
-}
-
-fn add_verdict(verdict: &mut Verdict, later: Verdict) {
-    verdict.checked += later.checked;
-    verdict.n_violations += later.n_violations;
-    verdict.violations.extend(later.violations);
-    verdict.undecided = verdict.undecided.take().or(later.undecided);
-}
-
-/// Makes the times of an epoch that began at `at_us` count from the start of the whole run.
-fn shift_times(later: &mut History, at_us: u64) {
-    for operation in &mut later.operations {
-        operation.from_us += at_us;
-        operation.to_us += at_us;
-    }
-    for event in &mut later.framework_events {
-        event.at_us += at_us;
-    }
-    for leader in &mut later.leaders {
-        leader.at_us += at_us;
-    }
-    for sample in &mut later.state_samples {
-        sample.from_us += at_us;
-        sample.to_us += at_us;
-    }
-    for setting in &mut later.settings {
-        setting.from_us += at_us;
-        setting.to_us = setting.to_us.map(|to| to + at_us);
-    }
-    for visit in &mut later.visits {
-        visit.from_us += at_us;
-        visit.left_us = visit.left_us.map(|left| left + at_us);
-    }
-    for memory in &mut later.memory {
-        memory.at_us += at_us;
-    }
-    for outage in &mut later.outages {
-        outage.since_us += at_us;
-    }
-}
-
-/// Adds later observations, for display. They are not checked again.
-fn add_history(history: &mut History, mut later: History, at_us: u64) {
-    shift_times(&mut later, at_us);
-    history.outages.append(&mut later.outages);
-    history.findings.append(&mut later.findings);
-    history.overloads.append(&mut later.overloads);
-    history.operations.append(&mut later.operations);
-    history.framework_events.append(&mut later.framework_events);
-    history.streams.append(&mut later.streams);
-    history.digests.append(&mut later.digests);
-    history.leaders.append(&mut later.leaders);
-    history.state_samples.append(&mut later.state_samples);
-    history.settings.append(&mut later.settings);
-    history.visits.append(&mut later.visits);
-    history.memory.append(&mut later.memory);
-    history.crashes.append(&mut later.crashes);
-    history.corruptions.append(&mut later.corruptions);
-    history.gone_agents.append(&mut later.gone_agents);
-    // Only the ledger of the last epoch is kept, because task names repeat.
-    history.ledger = later.ledger;
-    if let (Some(jobs), Some(later)) = (&mut history.jobs, later.jobs) {
-        jobs.triggers.extend(later.triggers);
-        (jobs.ledger, jobs.slow_succeeded) = (later.ledger, later.slow_succeeded);
-    }
-    // The ledger of stateful apps continues through all epochs, so the last history is complete.
-    history.stateful = later.stateful;
-    history.healed_after_ms = later.healed_after_ms;
-    history.unrecovered_parts = later.unrecovered_parts;
 }
 
 fn as_micros(time: Duration) -> u64 {
