@@ -11,71 +11,88 @@ pub(super) fn check(history: &History) -> Verdict {
         "Every read carries its index, which is not below the requested one and never goes \
          backwards on one master; equal indexes have equal data on all masters",
     );
-    // The digest and the master of the first response at each log index. A response has all registers, so its
-    // digest does not depend on the key that was read.
-    let mut first_responses: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
-    // Reads with their indexes, by master and number of its restarts: after a restart it may be behind.
-    let mut reads_by_process: BTreeMap<(u64, u32), Vec<(&Operation, u64)>> = BTreeMap::new();
-    for operation in &history.operations {
-        let OperationOutcome::Read {
-            index,
-            digest,
-            start: n_restarts,
-            ..
-        } = operation.outcome
-        else {
-            continue;
-        };
+    let mut first_read_by_index: BTreeMap<u64, AnsweredRead<'_>> = BTreeMap::new();
+    // By master and number of its restarts: after a restart it may be behind.
+    let mut reads_by_process: BTreeMap<(u64, u32), Vec<AnsweredRead<'_>>> = BTreeMap::new();
+    for read in history.operations.iter().filter_map(answered_read) {
         verdict.count_check();
-        if let RegisterCall::ReadStale(index_min) = operation.call
-            && index < index_min
-        {
-            verdict.add_violation(format!(
-                "master {} returned index {index} instead of at least {index_min}",
-                operation.master
-            ));
-        }
-        let (first_digest, master) = *first_responses
-            .entry(index)
-            .or_insert((digest, operation.master));
-        if first_digest != digest {
-            verdict.add_violation(format!(
-                "masters {master} and {} have different data at index {index}",
-                operation.master
-            ));
-        }
-        if let Some(n_restarts) = n_restarts {
-            let reads = reads_by_process
-                .entry((operation.master, n_restarts))
-                .or_default();
-            reads.push((operation, index));
+        check_requested_index(read, &mut verdict);
+        let first = *first_read_by_index.entry(read.index).or_insert(read);
+        check_same_data(first, read, &mut verdict);
+        if let Some(n_restarts) = read.n_restarts {
+            let process = (read.operation.master, n_restarts);
+            reads_by_process.entry(process).or_default().push(read);
         }
     }
-    for ((master, _), reads) in reads_by_process {
-        check_monotonic(master, reads, &mut verdict);
+    for reads in reads_by_process.into_values() {
+        check_monotonic(reads, &mut verdict);
     }
     verdict
 }
 
+#[derive(Clone, Copy)]
+struct AnsweredRead<'a> {
+    operation: &'a Operation,
+    index: u64,
+    /// A response has all registers, so its digest does not depend on the key that was read.
+    digest: u64,
+    n_restarts: Option<u32>,
+}
+
+fn answered_read(operation: &Operation) -> Option<AnsweredRead<'_>> {
+    match operation.outcome {
+        OperationOutcome::Read {
+            index,
+            digest,
+            start,
+            ..
+        } => Some(AnsweredRead {
+            operation,
+            index,
+            digest,
+            n_restarts: start,
+        }),
+        _ => None,
+    }
+}
+
+fn check_requested_index(read: AnsweredRead<'_>, verdict: &mut Verdict) {
+    if let RegisterCall::ReadStale(index_min) = read.operation.call
+        && read.index < index_min
+    {
+        verdict.add_violation(format!(
+            "master {} returned index {} instead of at least {index_min}",
+            read.operation.master, read.index
+        ));
+    }
+}
+
+fn check_same_data(first: AnsweredRead<'_>, read: AnsweredRead<'_>, verdict: &mut Verdict) {
+    if first.digest != read.digest {
+        verdict.add_violation(format!(
+            "masters {} and {} have different data at index {}",
+            first.operation.master, read.operation.master, read.index
+        ));
+    }
+}
+
 /// A read that started after another had ended must not return older data.
-fn check_monotonic(master: u64, mut reads: Vec<(&Operation, u64)>, verdict: &mut Verdict) {
-    let mut ends: Vec<(u64, u64)> = reads
-        .iter()
-        .map(|(read, index)| (read.to_us, *index))
-        .collect();
-    ends.sort_unstable();
-    let mut ends = ends.into_iter().peekable();
-    reads.sort_by_key(|(read, _)| read.from_us);
+fn check_monotonic(mut reads: Vec<AnsweredRead<'_>>, verdict: &mut Verdict) {
+    let mut by_end = reads.clone();
+    by_end.sort_unstable_by_key(|read| read.operation.to_us);
+    let mut by_end = by_end.into_iter().peekable();
+    reads.sort_by_key(|read| read.operation.from_us);
     // The highest index among the reads that ended before the current one started.
     let mut highest = 0;
-    for (read, index) in reads {
-        while let Some((_, earlier_index)) = ends.next_if(|(end_us, _)| *end_us < read.from_us) {
-            highest = highest.max(earlier_index);
+    for read in reads {
+        let start_us = read.operation.from_us;
+        while let Some(ended) = by_end.next_if(|other| other.operation.to_us < start_us) {
+            highest = highest.max(ended.index);
         }
-        if index < highest {
+        if read.index < highest {
             verdict.add_violation(format!(
-                "master {master} went back from index {highest} to {index} at {} us",
-                read.from_us
+                "master {} went back from index {highest} to {} at {start_us} us",
+                read.operation.master, read.index
             ));
         }
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Verdict;
-use crate::history::{FrameworkVisit, History, SampleContent};
+use crate::history::{FrameworkVisit, History, SampleContent, StateSample};
 
 /// Extra time that a framework may stay listed beyond what a leader needs to remove it, allowing for a partitioned
 /// master or a busy machine.
@@ -33,31 +33,44 @@ pub(super) fn check(history: &History) -> Verdict {
             let mut framework_visits = visits.get(id.as_str())?.iter();
             framework_visits.rfind(|visit| visit.from_us < sample.to_us)
         };
-        for (id, visit) in removed.iter().filter_map(|id| Some((id, last_visit(id)?))) {
-            verdict.count_check();
-            let is_too_early = visit
-                .timeout_end_us()
-                .is_none_or(|end_us| sample.to_us < end_us);
-            if is_too_early {
-                verdict.add_violation(format!(
-                    "{id} was removed {} ms after it subscribed, before its failover timeout",
-                    (sample.to_us - visit.from_us) / 1000
-                ));
-            }
+        for visit in removed.iter().filter_map(last_visit) {
+            check_not_removed_early(visit, sample, &mut verdict);
         }
-        for (id, visit) in present.iter().filter_map(|id| Some((id, last_visit(id)?))) {
-            verdict.count_check();
-            let deadline_us = removal_deadline_us(history, visit, sample.from_us);
-            if deadline_us.is_some_and(|deadline_us| deadline_us < sample.from_us) {
-                verdict.add_violation(format!(
-                    "{id} was not removed {} ms after it disconnected, although a master led long \
-                     enough",
-                    (sample.from_us - visit.left_us.unwrap_or_default()) / 1000
-                ));
-            }
+        for visit in present.iter().filter_map(last_visit) {
+            check_not_overdue(history, visit, sample, &mut verdict);
         }
     }
     verdict
+}
+
+fn check_not_removed_early(visit: &FrameworkVisit, sample: &StateSample, verdict: &mut Verdict) {
+    let has_timed_out = visit
+        .timeout_end_us()
+        .is_some_and(|end_us| end_us <= sample.to_us);
+    verdict.require(has_timed_out, || {
+        format!(
+            "{} was removed {} ms after it subscribed, before its failover timeout",
+            visit.framework,
+            (sample.to_us - visit.from_us) / 1000
+        )
+    });
+}
+
+fn check_not_overdue(
+    history: &History,
+    visit: &FrameworkVisit,
+    sample: &StateSample,
+    verdict: &mut Verdict,
+) {
+    let deadline_us = removal_deadline_us(history, visit, sample.from_us);
+    let may_be_listed = deadline_us.is_none_or(|deadline_us| sample.from_us <= deadline_us);
+    verdict.require(may_be_listed, || {
+        format!(
+            "{} was not removed {} ms after it disconnected, although a master led long enough",
+            visit.framework,
+            (sample.from_us - visit.left_us.unwrap_or_default()) / 1000
+        )
+    });
 }
 
 /// The time by which the leader at `at_us` must have removed the framework; `None` if there is no leader,

@@ -199,26 +199,8 @@ impl Deployer {
         let begun_us = self.recorder.now_us();
         let answer = self.request(Method::GET, String::new()).await;
         let app = serde_json::from_slice::<Value>(&answer.body)?["app"].take();
-        let tasks = app["tasks"].as_array().map_or(&[][..], Vec::as_slice);
         let is_broken = self.is_broken(revision);
-        let is_of_this_revision = |task: &Value| task["version"] == app["version"];
-        let has_health_check = self.profile.has_health_check();
-        let is_healthy = |task: &&Value| {
-            let passes = if has_health_check {
-                task["healthCheckResults"][0]["alive"] == true
-            } else {
-                let is_about_to_fail = is_broken && is_of_this_revision(task);
-                !is_about_to_fail
-            };
-            task["state"] == "TASK_RUNNING" && passes
-        };
-        let read = AppRead {
-            revision: app["env"]["REVISION"]
-                .as_str()
-                .and_then(|it| it.parse().ok()),
-            instances: tasks.len(),
-            healthy: tasks.iter().filter(is_healthy).count(),
-        };
+        let read = self.summarize_app(&app, is_broken);
         let is_deploying = app["deployments"][0].is_object();
         let mut history = self.recorder.history();
         let deployment = &mut history.apps[self.app_index].deployments[revision];
@@ -240,9 +222,34 @@ impl Deployer {
             // violation, based on `has_ended`.
             !is_deploying || app["condition"]["status"] == "failing"
         } else {
-            !is_deploying && read == fully_deployed && tasks.iter().all(is_of_this_revision)
+            let are_all_current = tasks(&app).iter().all(|task| is_current(task, &app));
+            !is_deploying && read == fully_deployed && are_all_current
         };
         Ok(deployment.has_expected_outcome)
+    }
+
+    fn summarize_app(&self, app: &Value, is_broken: bool) -> AppRead {
+        let healthy = tasks(app)
+            .iter()
+            .filter(|task| self.is_healthy(task, app, is_broken));
+        AppRead {
+            revision: app["env"]["REVISION"]
+                .as_str()
+                .and_then(|it| it.parse().ok()),
+            instances: tasks(app).len(),
+            healthy: healthy.count(),
+        }
+    }
+
+    fn is_healthy(&self, task: &Value, app: &Value, is_broken: bool) -> bool {
+        if task["state"] != "TASK_RUNNING" {
+            return false;
+        }
+        if self.profile.has_health_check() {
+            return task["healthCheckResults"][0]["alive"] == true;
+        }
+        let is_about_to_fail = is_broken && is_current(task, app);
+        !is_about_to_fail
     }
 
     fn record_ledger(&self) -> anyhow::Result<()> {
@@ -256,4 +263,12 @@ impl Deployer {
         }
         Ok(())
     }
+}
+
+fn tasks(app: &Value) -> &[Value] {
+    app["tasks"].as_array().map_or(&[][..], Vec::as_slice)
+}
+
+fn is_current(task: &Value, app: &Value) -> bool {
+    task["version"] == app["version"]
 }

@@ -75,94 +75,35 @@ impl Clients {
     ) -> Self {
         let (phase, phase_receiver) = watch::channel(Phase::Running);
         let mut rng = StdRng::seed_from_u64(seed);
-        let run_name = format!("chaos-{:08x}", rng.random::<u32>());
-        let mut endless_clients = vec![
-            tokio::spawn(observer::observe(Arc::clone(recorder))),
-            tokio::spawn(sampler::sample_masters(
-                Arc::clone(recorder),
-                run_name.clone(),
-            )),
-        ];
+        let mut spawner = ClientSpawner {
+            recorder,
+            workload,
+            run_name: format!("chaos-{:08x}", rng.random::<u32>()),
+            rng,
+            addresses,
+            ledger_dir,
+            phase: phase_receiver,
+        };
+        // This order decides which seed each client draws.
+        let mut endless_clients = spawner.spawn_pollers();
         if workload.settings {
-            let rng = StdRng::seed_from_u64(rng.random());
-            endless_clients.push(tokio::spawn(settings::change_settings(
-                Arc::clone(recorder),
-                run_name.clone(),
-                rng,
-            )));
+            endless_clients.push(spawner.spawn_settings_client());
         }
         let visitors = (0..workload.visitors)
-            .map(|visitor| {
-                let rng = StdRng::seed_from_u64(rng.random());
-                let visitor_name = format!("{run_name}-{visitor}");
-                let recorder = Arc::clone(recorder);
-                let addresses = addresses.clone();
-                tokio::spawn(visitors::visit(recorder, visitor_name, addresses, rng))
-            })
+            .map(|id| spawner.spawn_visitor(id))
             .collect();
-        for client in 0..workload.writers + workload.readers {
-            let client = registers::RegisterClient {
-                id: client,
-                is_writer: client < workload.writers,
-                record: Arc::clone(recorder),
-                n_registers: workload.keys,
-                pause: workload.pause,
-                run: run_name.clone(),
-                rng: StdRng::seed_from_u64(rng.random()),
-                highest_index_read: 0,
-            };
-            endless_clients.push(tokio::spawn(client.run()));
+        for id in 0..workload.writers + workload.readers {
+            endless_clients.push(spawner.spawn_register_client(id));
         }
         let event_watchers = (0..workload.watchers)
-            .map(|reader| {
-                let rng = StdRng::seed_from_u64(rng.random());
-                tokio::spawn(watchers::watch(Arc::clone(recorder), reader, rng))
-            })
+            .map(|id| spawner.spawn_event_watcher(id))
             .collect();
-        let mut deployers: Vec<_> = (0..workload.apps)
-            .map(|_| {
-                tokio::spawn(
-                    apps::Deployer::new(recorder, &run_name, ledger_dir.as_ref())
-                        .run(phase_receiver.clone()),
-                )
-            })
-            .collect();
-        if workload.stateful {
-            let client = stateful::run(
-                Arc::clone(recorder),
-                run_name.clone(),
-                ledger_dir.clone(),
-                phase_receiver.clone(),
-            );
-            deployers.push(tokio::spawn(client));
-        }
-        let jobs = workload.jobs.then(|| {
-            // The invariants of jobs are checked only if the history has a section for jobs, so it is created now.
-            recorder.history().jobs.get_or_insert_default();
-            let pool = workload.stateful.then_some(stateful::JOB_POOL);
-            tokio::spawn(
-                jobs::JobClient::new(recorder, &run_name, pool)
-                    .run(ledger_dir.clone(), phase_receiver.clone()),
-            )
-        });
+        let deployers = spawner.spawn_deployers();
+        let jobs = workload.jobs.then(|| spawner.spawn_job_client());
         let (unfinished_tasks_tx, unfinished_tasks) = watch::channel(Vec::new());
-        let framework = workload.tasks.then(|| {
-            let rng = StdRng::seed_from_u64(rng.random());
-            let recorder = Arc::clone(recorder);
-            let options = tasks::TaskOptions {
-                addresses,
-                ledger_dir,
-                kills: workload.kills,
-            };
-            tokio::spawn(tasks::run(
-                recorder,
-                run_name,
-                options,
-                rng,
-                phase_receiver,
-                unfinished_tasks_tx,
-            ))
-        });
+        let framework = workload
+            .tasks
+            .then(|| spawner.spawn_framework(unfinished_tasks_tx));
         Self {
             phase,
             endless_clients,
@@ -225,6 +166,116 @@ impl Clients {
             }
         }
         errors
+    }
+}
+
+/// The inputs from which all clients of a run are started.
+struct ClientSpawner<'a> {
+    recorder: &'a Arc<Recorder>,
+    workload: &'a Workload,
+    run_name: String,
+    rng: StdRng,
+    addresses: Vec<String>,
+    ledger_dir: Option<PathBuf>,
+    phase: watch::Receiver<Phase>,
+}
+
+impl ClientSpawner<'_> {
+    fn recorder(&self) -> Arc<Recorder> {
+        Arc::clone(self.recorder)
+    }
+
+    fn next_rng(&mut self) -> StdRng {
+        StdRng::seed_from_u64(self.rng.random())
+    }
+
+    fn spawn_pollers(&self) -> Vec<JoinHandle<()>> {
+        let observer = observer::observe(self.recorder());
+        let sampler = sampler::sample_masters(self.recorder(), self.run_name.clone());
+        vec![tokio::spawn(observer), tokio::spawn(sampler)]
+    }
+
+    fn spawn_settings_client(&mut self) -> JoinHandle<()> {
+        tokio::spawn(settings::change_settings(
+            self.recorder(),
+            self.run_name.clone(),
+            self.next_rng(),
+        ))
+    }
+
+    fn spawn_visitor(&mut self, id: u32) -> JoinHandle<anyhow::Result<()>> {
+        let name = format!("{}-{id}", self.run_name);
+        tokio::spawn(visitors::visit(
+            self.recorder(),
+            name,
+            self.addresses.clone(),
+            self.next_rng(),
+        ))
+    }
+
+    fn spawn_register_client(&mut self, id: u32) -> JoinHandle<()> {
+        let client = registers::RegisterClient {
+            id,
+            is_writer: id < self.workload.writers,
+            record: self.recorder(),
+            n_registers: self.workload.keys,
+            pause: self.workload.pause,
+            run: self.run_name.clone(),
+            rng: self.next_rng(),
+            highest_index_read: 0,
+        };
+        tokio::spawn(client.run())
+    }
+
+    fn spawn_event_watcher(&mut self, id: u32) -> JoinHandle<()> {
+        tokio::spawn(watchers::watch(self.recorder(), id, self.next_rng()))
+    }
+
+    fn spawn_deployers(&self) -> Vec<JoinHandle<anyhow::Result<()>>> {
+        let mut deployers = Vec::new();
+        for _ in 0..self.workload.apps {
+            let deployer =
+                apps::Deployer::new(self.recorder, &self.run_name, self.ledger_dir.as_ref());
+            deployers.push(tokio::spawn(deployer.run(self.phase.clone())));
+        }
+        if self.workload.stateful {
+            deployers.push(tokio::spawn(stateful::run(
+                self.recorder(),
+                self.run_name.clone(),
+                self.ledger_dir.clone(),
+                self.phase.clone(),
+            )));
+        }
+        deployers
+    }
+
+    fn spawn_job_client(&self) -> JoinHandle<anyhow::Result<()>> {
+        // The invariants of jobs are checked only if the history has a section for jobs, so it is created now.
+        self.recorder.history().jobs.get_or_insert_default();
+        let pool = self.workload.stateful.then_some(stateful::JOB_POOL);
+        let client = jobs::JobClient::new(self.recorder, &self.run_name, pool);
+        tokio::spawn(client.run(self.ledger_dir.clone(), self.phase.clone()))
+    }
+
+    fn spawn_framework(
+        mut self,
+        unfinished_tasks: watch::Sender<Vec<String>>,
+    ) -> JoinHandle<anyhow::Result<()>> {
+        let rng = self.next_rng();
+        let recorder = self.recorder();
+        let options = tasks::TaskOptions {
+            addresses: self.addresses,
+            ledger_dir: self.ledger_dir,
+            kills: self.workload.kills,
+        };
+        tokio::spawn(tasks::run(
+            recorder,
+            self.run_name,
+            options,
+            rng,
+            self.phase,
+            unfinished_tasks,
+        ))
     }
 }
 

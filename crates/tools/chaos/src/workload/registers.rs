@@ -70,6 +70,14 @@ impl Drop for PendingOperation<'_> {
     }
 }
 
+/// The state that a read accepts.
+#[derive(Clone, Copy)]
+enum ReadKind {
+    Consistent,
+    AnyState,
+    MinIndex(u64),
+}
+
 #[derive(Deserialize)]
 struct Weight {
     role: String,
@@ -80,40 +88,9 @@ impl RegisterClient {
     /// Never returns.
     pub(super) async fn run(mut self) {
         let http = self.record.http();
-        let record = Arc::clone(&self.record);
         let mut master = self.random_master();
         loop {
-            let from_us = self.record.now_us();
-            let key = self.choose_register(from_us);
-            let call = self.choose_call();
-            // `read` compares this with the count after the response, to detect a restart during the request.
-            let restarts_before = self.restart_count(master);
-            let pending = PendingOperation::new(
-                Operation {
-                    client: self.id,
-                    key: key.clone(),
-                    call,
-                    master,
-                    from_us,
-                    to_us: from_us,
-                    outcome: OperationOutcome::Unknown,
-                },
-                &record,
-            );
-            let (outcome, last_master) = match call {
-                RegisterCall::Write(value) => self.write(&http, master, &key, value).await,
-                RegisterCall::Read => (
-                    self.read(&http, master, &key, None, restarts_before).await,
-                    master,
-                ),
-                RegisterCall::ReadStale(min) => {
-                    let read_result = self
-                        .read(&http, master, &key, Some(min), restarts_before)
-                        .await;
-                    (read_result, master)
-                }
-            };
-            pending.finish(last_master, outcome);
+            let (outcome, last_master) = self.perform_random_operation(&http, master).await;
             let mut pause = self.pause;
             match outcome {
                 // Writers stay at the master they were redirected to; readers use all masters.
@@ -129,6 +106,40 @@ impl RegisterClient {
             }
             tokio::time::sleep(pause).await;
         }
+    }
+
+    /// Sends and records one operation. Also returns the master to which redirects led.
+    async fn perform_random_operation(
+        &mut self,
+        http: &Http,
+        master: u64,
+    ) -> (OperationOutcome, u64) {
+        let from_us = self.record.now_us();
+        let key = self.choose_register(from_us);
+        let call = self.choose_call();
+        // `read` compares this with the count after the response, to detect a restart during the request.
+        let restarts_before = self.restart_count(master);
+        let pending = PendingOperation::new(
+            Operation {
+                client: self.id,
+                key: key.clone(),
+                call,
+                master,
+                from_us,
+                to_us: from_us,
+                outcome: OperationOutcome::Unknown,
+            },
+            &self.record,
+        );
+        let read = |kind: ReadKind| self.read(http, master, &key, kind, restarts_before);
+        let (outcome, last_master) = match call {
+            RegisterCall::Write(value) => self.write(http, master, &key, value).await,
+            RegisterCall::Read => (read(ReadKind::Consistent).await, master),
+            RegisterCall::ReadStale(0) => (read(ReadKind::AnyState).await, master),
+            RegisterCall::ReadStale(index) => (read(ReadKind::MinIndex(index)).await, master),
+        };
+        pending.finish(last_master, outcome);
+        (outcome, last_master)
     }
 
     fn choose_register(&mut self, now_us: u64) -> String {
@@ -182,11 +193,7 @@ impl RegisterClient {
         operator::write(http, &self.record, first, &body).await
     }
 
-    /// Reads a register from `/weights`. `min_index` selects the kind of read:
-    ///
-    /// - `None`: a consistent read;
-    /// - `Some(0)`: a stale read of any state;
-    /// - any other index: a stale read of a state that includes this log index.
+    /// Reads a register from `/weights`.
     ///
     /// A master may return older data after a restart, so reads are checked for their order only within one process.
     /// The field `start` of the outcome identifies that process by the master's number of restarts. It is `None` if
@@ -196,22 +203,24 @@ impl RegisterClient {
         http: &Http,
         master: u64,
         key: &str,
-        min_index: Option<u64>,
+        kind: ReadKind,
         restarts_before: Option<u32>,
     ) -> OperationOutcome {
         let Some(address) = self.address(master) else {
             return OperationOutcome::Failed;
         };
-        let min_index_text = min_index.unwrap_or_default().to_string();
-        let (path, headers) = match min_index {
-            None => ("/weights?consistent=true", Vec::new()),
-            Some(0) => ("/weights", Vec::new()),
-            Some(_) => (
-                "/weights",
-                vec![("x-regency-min-index", min_index_text.as_str())],
-            ),
+        let answer = match kind {
+            ReadKind::Consistent => {
+                http.get_with(&address, "/weights?consistent=true", &[], TIMEOUT)
+                    .await
+            }
+            ReadKind::AnyState => http.get_with(&address, "/weights", &[], TIMEOUT).await,
+            ReadKind::MinIndex(index) => {
+                let index = index.to_string();
+                let headers = [("x-regency-min-index", index.as_str())];
+                http.get_with(&address, "/weights", &headers, TIMEOUT).await
+            }
         };
-        let answer = http.get_with(&address, path, &headers, TIMEOUT).await;
         let Ok(answer) = answer else {
             return OperationOutcome::Failed;
         };

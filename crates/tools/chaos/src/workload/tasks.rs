@@ -211,18 +211,23 @@ impl TaskScheduler {
         }
         if !uuid.is_empty() && !self.acknowledged.contains(&uuid) {
             self.acknowledged.insert(uuid.clone());
-            let record = Arc::clone(&self.record);
-            let framework = self.framework.clone();
-            let delay = self.rng.random_range(0..ACKNOWLEDGED_AFTER_MAX_MS);
-            self.calls.spawn(async move {
-                tokio::time::sleep(Duration::from_millis(delay)).await;
-                if framework.acknowledge(&status).await.is_err() {
-                    return CallOutcome::NotAcknowledged(uuid);
-                }
-                record.add_framework_event(FrameworkEventKind::Acknowledged { task, uuid });
-                CallOutcome::Done
-            });
+            self.acknowledge_after_delay(status, uuid);
         }
+    }
+
+    fn acknowledge_after_delay(&mut self, status: TaskStatus, uuid: String) {
+        let task = status.task_id.value.clone();
+        let record = Arc::clone(&self.record);
+        let framework = self.framework.clone();
+        let delay = self.rng.random_range(0..ACKNOWLEDGED_AFTER_MAX_MS);
+        self.calls.spawn(async move {
+            tokio::time::sleep(Duration::from_millis(delay)).await;
+            if framework.acknowledge(&status).await.is_err() {
+                return CallOutcome::NotAcknowledged(uuid);
+            }
+            record.add_framework_event(FrameworkEventKind::Acknowledged { task, uuid });
+            CallOutcome::Done
+        });
     }
 
     fn on_offer(&mut self, offer: Offer, stopping: bool) {
@@ -230,7 +235,6 @@ impl TaskScheduler {
         if is_repeated {
             return;
         }
-        let record = Arc::clone(&self.record);
         let framework = self.framework.clone();
         if stopping || self.open.len() >= OPEN_MAX || !has_room_for_task(&offer) {
             self.calls.spawn(async move {
@@ -240,7 +244,18 @@ impl TaskScheduler {
             });
             return;
         }
-        let first = self.next_task_id();
+        let plan = self.plan_launch(offer);
+        if plan.runs_ms == LONG_RUNNING_MS {
+            self.awaiting_kill.insert(plan.task.clone());
+        }
+        // Only the first task is awaited: a launch with a reused offer may be refused without an update.
+        self.open.insert(plan.task.clone());
+        self.calls
+            .spawn(plan.execute(framework, Arc::clone(&self.record)));
+    }
+
+    fn plan_launch(&mut self, offer: Offer) -> LaunchPlan {
+        let task = self.next_task_id();
         let task_reusing_offer = if self.rng.random_range(0..REUSED_ONE_OF) == 0 {
             Some(self.next_task_id())
         } else {
@@ -251,35 +266,13 @@ impl TaskScheduler {
         } else {
             self.rng.random_range(0..RUNS_MS_MAX)
         };
-        if runs_ms == LONG_RUNNING_MS {
-            self.awaiting_kill.insert(first.clone());
+        LaunchPlan {
+            offer,
+            task,
+            task_reusing_offer,
+            runs_ms,
+            ledger_dir: self.ledger_dir.clone(),
         }
-        // Only the first task is awaited: a launch with a reused offer may be refused without an update.
-        self.open.insert(first.clone());
-        let ledger_dir = self.ledger_dir.clone();
-        self.calls.spawn(async move {
-            let record_and_build = |task: &str, reuses_offer: bool| {
-                record.add_framework_event(FrameworkEventKind::Launching {
-                    task: task.to_owned(),
-                    offer: offer.id.value.clone(),
-                    agent: offer.agent_id.value.clone(),
-                    reuses_offer,
-                });
-                task_builder(task, runs_ms, ledger_dir.as_ref()).on(&offer)
-            };
-            let info = record_and_build(&first, false);
-            if launch(&framework, &offer, &info).await.is_err() {
-                // The offer is still unused, so the second launch is skipped.
-                return CallOutcome::NotLaunched(first);
-            }
-            record.add_framework_event(FrameworkEventKind::Launched { task: first });
-            if let Some(second) = task_reusing_offer {
-                let info = record_and_build(&second, true);
-                // A refusal is expected.
-                let _ = launch(&framework, &offer, &info).await;
-            }
-            CallOutcome::Done
-        });
     }
 
     /// Kills a task after a while. The call is retried only until it is answered, so a kill that the masters then lose
@@ -298,6 +291,49 @@ impl TaskScheduler {
     fn next_task_id(&mut self) -> String {
         self.n_tasks += 1;
         format!("{TASK_PREFIX}{}", self.n_tasks)
+    }
+}
+
+/// The tasks to launch with one offer.
+struct LaunchPlan {
+    offer: Offer,
+    task: String,
+    task_reusing_offer: Option<String>,
+    runs_ms: u32,
+    ledger_dir: Option<PathBuf>,
+}
+
+impl LaunchPlan {
+    async fn execute(self, framework: Framework, record: Arc<Recorder>) -> CallOutcome {
+        record.add_framework_event(self.launching_event(&self.task));
+        let info = self.task_info(&self.task);
+        if launch(&framework, &self.offer, &info).await.is_err() {
+            // The offer is still unused, so the second launch is skipped.
+            return CallOutcome::NotLaunched(self.task);
+        }
+        record.add_framework_event(FrameworkEventKind::Launched {
+            task: self.task.clone(),
+        });
+        if let Some(second) = &self.task_reusing_offer {
+            record.add_framework_event(self.launching_event(second));
+            let info = self.task_info(second);
+            // A refusal is expected.
+            let _ = launch(&framework, &self.offer, &info).await;
+        }
+        CallOutcome::Done
+    }
+
+    fn launching_event(&self, task: &str) -> FrameworkEventKind {
+        FrameworkEventKind::Launching {
+            task: task.to_owned(),
+            offer: self.offer.id.value.clone(),
+            agent: self.offer.agent_id.value.clone(),
+            reuses_offer: self.task_reusing_offer.as_deref() == Some(task),
+        }
+    }
+
+    fn task_info(&self, task: &str) -> TaskInfo {
+        task_builder(task, self.runs_ms, self.ledger_dir.as_ref()).on(&self.offer)
     }
 }
 
