@@ -74,20 +74,8 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 
 async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedAudit> {
     let query = AuditQuery { after: Some(after) };
-    // With `--cluster`, the request is forwarded to that peer cluster, where only one master responds.
     if let Some(peer) = operator.http().cluster() {
-        let AuditLog { records, refusals } = operator.audit(&query).await?;
-        writeln!(
-            std::io::stderr(),
-            "warning: of a peer cluster, only the refusals of one master are shown"
-        )?;
-        return Ok(MergedAudit {
-            records: records.into_iter().map(CommittedChange::from).collect(),
-            refusals: refusals
-                .into_iter()
-                .map(|it| Refusal::new(peer, it))
-                .collect(),
-        });
+        return collect_from_peer(&operator, peer, &query).await;
     }
     // The members' own addresses, so that none is counted under two names.
     let masters = operator.member_addresses().await?;
@@ -96,33 +84,14 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
     } else {
         masters
     };
-    let requests = masters.iter().map(async |master| {
-        let pinned = operator.pinned_to(master);
-        let log = operator
-            .cancel_if_master_silent(master, pinned.audit(&query))
-            .await;
-        log.unwrap_or_else(|_silent| {
-            Err(CallError::NoResponse {
-                masters: master.clone(),
-                reason: "it is silent while other masters respond".to_owned(),
-            })
-        })
-    });
+    let requests = masters
+        .iter()
+        .map(|master| fetch_log(&operator, master, &query));
     let mut merged_audit = MergedAudit::default();
     let mut failures = Vec::new();
-    let last_index = |records: &[CommittedChange]| records.iter().map(|record| record.index).max();
     for (master, response) in masters.iter().zip(join_all(requests).await) {
         match response {
-            Ok(AuditLog { records, refusals }) => {
-                let records: Vec<_> = records.into_iter().map(CommittedChange::from).collect();
-                if last_index(&records) > last_index(&merged_audit.records) {
-                    merged_audit.records = records;
-                }
-                let with_master = |refusal| Refusal::new(master, refusal);
-                merged_audit
-                    .refusals
-                    .extend(refusals.into_iter().map(with_master));
-            }
+            Ok(log) => merged_audit.add(master, log),
             Err(failure) => failures.push(failure),
         }
     }
@@ -133,6 +102,56 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
     }
     warn_of_missing_refusals(failures)?;
     Ok(merged_audit)
+}
+
+/// With `--cluster`, the request is forwarded to that peer cluster, where only one master responds.
+async fn collect_from_peer(
+    operator: &OperatorClient,
+    peer: &str,
+    query: &AuditQuery,
+) -> anyhow::Result<MergedAudit> {
+    let AuditLog { records, refusals } = operator.audit(query).await?;
+    writeln!(
+        std::io::stderr(),
+        "warning: of a peer cluster, only the refusals of one master are shown"
+    )?;
+    Ok(MergedAudit {
+        records: records.into_iter().map(CommittedChange::from).collect(),
+        refusals: refusals
+            .into_iter()
+            .map(|it| Refusal::new(peer, it))
+            .collect(),
+    })
+}
+
+async fn fetch_log(
+    operator: &OperatorClient,
+    master: &str,
+    query: &AuditQuery,
+) -> Result<AuditLog, CallError> {
+    let pinned = operator.pinned_to(master);
+    let log = operator
+        .cancel_if_master_silent(master, pinned.audit(query))
+        .await;
+    log.unwrap_or_else(|_silent| {
+        Err(CallError::NoResponse {
+            masters: master.to_owned(),
+            reason: "it is silent while other masters respond".to_owned(),
+        })
+    })
+}
+
+impl MergedAudit {
+    fn add(&mut self, master: &str, log: AuditLog) {
+        let last_index =
+            |records: &[CommittedChange]| records.iter().map(|record| record.index).max();
+        let records: Vec<_> = log.records.into_iter().map(CommittedChange::from).collect();
+        if last_index(&records) > last_index(&self.records) {
+            self.records = records;
+        }
+        let refusals = log.refusals.into_iter().map(|it| Refusal::new(master, it));
+        self.refusals.extend(refusals);
+    }
 }
 
 fn warn_of_missing_refusals(failures: Vec<CallError>) -> std::io::Result<()> {

@@ -84,12 +84,25 @@ impl FileFlags {
                 files.push(path.clone());
             }
         }
-        let mut canonical_paths = BTreeSet::new();
+        let parsed = ParsedFiles::parse_each_once(files);
+        for folder in folders {
+            folder.report_unread(&parsed.config_files)?;
+        }
+        parsed.into_definitions(&self.paths)
+    }
+}
 
-        // A config file in a folder may look like a definition. So errors of parsing are returned only at the end, for the
-        // files that remain.
-        let mut config_files = BTreeSet::new();
-        let mut results = Vec::new();
+#[derive(Default)]
+struct ParsedFiles {
+    /// A config file in a folder may look like a definition, so errors wait until all config files are known.
+    results: Vec<(PathBuf, anyhow::Result<Vec<Document>>)>,
+    config_files: BTreeSet<PathBuf>,
+}
+
+impl ParsedFiles {
+    fn parse_each_once(files: Vec<PathBuf>) -> Self {
+        let mut parsed = Self::default();
+        let mut canonical_paths = BTreeSet::new();
         for file in files {
             let is_first_mention = canonical_paths.insert(canonical(&file));
             if !is_first_mention {
@@ -97,21 +110,26 @@ impl FileFlags {
             }
             let documents = definitions::parse(&file);
             if let Ok(documents) = &documents {
-                config_files.extend(config_files_named_in(&file, documents));
+                parsed
+                    .config_files
+                    .extend(config_files_named_in(&file, documents));
             }
-            results.push((file, documents));
+            parsed.results.push((file, documents));
         }
-        for folder in folders {
-            folder.report_unread(&config_files)?;
+        parsed
+    }
+
+    fn into_definitions(
+        self,
+        named_by_user: &[PathBuf],
+    ) -> anyhow::Result<Vec<(PathBuf, Vec<Document>)>> {
+        let mut definitions = Vec::new();
+        for (file, documents) in self.results {
+            if named_by_user.contains(&file) || !self.config_files.contains(&canonical(&file)) {
+                definitions.push((file, documents?));
+            }
         }
-        results.retain(|(file, _)| {
-            let is_named_by_user = self.paths.contains(file);
-            is_named_by_user || !config_files.contains(&canonical(file))
-        });
-        results
-            .into_iter()
-            .map(|(file, documents)| Ok((file, documents?)))
-            .collect()
+        Ok(definitions)
     }
 }
 

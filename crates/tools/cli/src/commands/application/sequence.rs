@@ -4,6 +4,7 @@
 //! change, and whether the result *fits* into the cluster's resources.
 
 use anyhow::{Context as _, bail, ensure};
+use regency_api::plan::ChangePlan;
 use regency_telemetry::printable;
 use serde_json::json;
 
@@ -13,23 +14,19 @@ use crate::commands::execute::print;
 use crate::commands::service::deploy::{self, DeployFlags};
 use crate::commands::{QueryFlags, clusters, plan, service};
 
+/// The outcome of planning in one cluster. Plans that do not fit come with an error, and are still printed.
+struct ClusterPlan {
+    plans: Option<Vec<ChangePlan>>,
+    error: Option<String>,
+}
+
 impl Application {
     /// Prints the plan of each cluster, also after one has failed.
     pub(crate) async fn plan_in_each_cluster(&self, common: &QueryFlags) -> anyhow::Result<()> {
         let mut failed = Vec::new();
         for name in &common.masters.cluster_names {
             begin_step(common, "plan for", name)?;
-            // A plan that does not fit is a failure too, but is still printed.
-            let (plans, result) = match self.plans(&common.masters.for_cluster(name)).await {
-                Ok(plans) => {
-                    let fit = plan::check_fit(&plans);
-                    (Some(plans), fit)
-                }
-                Err(error) => (None, Err(error)),
-            };
-            let error = result
-                .err()
-                .map(|it| clusters::with_cluster_flag(format!("{it:#}")));
+            let ClusterPlan { plans, error } = self.plan_in_cluster(common, name).await;
             if common.json {
                 print(json!({"cluster": name, "plan": plans, "error": error}))?;
             } else if let Some(plans) = &plans {
@@ -47,6 +44,20 @@ impl Application {
             failed.join(", ")
         );
         Ok(())
+    }
+
+    async fn plan_in_cluster(&self, common: &QueryFlags, name: &str) -> ClusterPlan {
+        let describe = |error: anyhow::Error| clusters::with_cluster_flag(format!("{error:#}"));
+        match self.plans(&common.masters.for_cluster(name)).await {
+            Ok(plans) => ClusterPlan {
+                error: plan::check_fit(&plans).err().map(describe),
+                plans: Some(plans),
+            },
+            Err(error) => ClusterPlan {
+                error: Some(describe(error)),
+                plans: None,
+            },
+        }
     }
 
     /// Changes nothing unless every cluster accepts the application. Stops at the first cluster that does not finish.

@@ -1,37 +1,23 @@
-//! The events of apps for `regency events`: their last changes, and the deployments in Marathon's event stream.
+//! The new events of apps for `regency events --follow`: the deployments in Marathon's event stream.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use http_body_util::BodyExt as _;
-use regency_api::plan::{AppVersion, VersionList};
-use regency_api::routes::VERSIONS;
-use regency_operator::{CallError, OperatorClient, RequestKind};
+use regency_operator::{OperatorClient, RequestKind};
 use regency_services::view::bodies::{DeploymentStatus, DeploymentStep};
 use serde::Deserialize;
 
-use super::event::{ClusterEvent, now_in_seconds};
+use super::app_versions::app_event;
+use super::event::ClusterEvent;
 use super::{Flags, RECONNECT_PAUSE};
 use crate::commands::execute::print_to_stderr;
 
 /// `event_stream_attached` is requested only for its id: it comes first, and gives a position from which another master
 /// can resume.
 const STREAM: &str = "/v2/events?event_type=event_stream_attached&event_type=deployment_info&event_type=deployment_success&event_type=deployment_failed";
-/// The most apps whose versions are read, with one request each.
-const HISTORIES_MAX: usize = 50;
 /// Time without data after which a stream is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(90);
-
-#[derive(Debug, Deserialize)]
-struct AppList {
-    apps: Vec<ListedApp>,
-}
-
-#[derive(Debug, Deserialize)]
-struct ListedApp {
-    id: String,
-    version: String,
-}
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -42,105 +28,6 @@ struct DeploymentEvent {
     current_step: DeploymentStep<'static>,
     /// The steps of the deployment, without their progress.
     plan: DeploymentStatus<'static>,
-}
-
-fn app_event(app: &str, time: &str, state: &str, message: String) -> ClusterEvent {
-    let time = humantime::parse_rfc3339(time)
-        .ok()
-        .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-    ClusterEvent {
-        time: time.map_or_else(now_in_seconds, |it| it.as_secs_f64()),
-        message,
-        ..ClusterEvent::new("app", app.to_owned(), app.to_owned(), state)
-    }
-}
-
-/// One event for each version of the most recently changed apps. Any other app gets one event, for its last change.
-pub(super) async fn recent_app_events(
-    client: &OperatorClient,
-    flags: &Flags,
-) -> anyhow::Result<Vec<ClusterEvent>> {
-    let mut apps = AppList::deserialize(client.get("/v2/apps").await?)?.apps;
-    apps.retain(|it| it.id.contains(flags.filter.trim_matches('/')));
-    // A version is the time of the change, so this puts the oldest first.
-    apps.sort_by(|a, b| a.version.cmp(&b.version));
-    let mut events = Vec::new();
-    for (n, app) in apps.into_iter().rev().enumerate() {
-        let history = if n < HISTORIES_MAX.min(flags.limit) {
-            read_history(client, &app.id).await?
-        } else {
-            VersionList::default()
-        };
-        events.extend(history.versions.iter().map(|it| version_event(&app.id, it)));
-        if history.versions.is_empty() {
-            events.push(app_event(&app.id, &app.version, "changed", String::new()));
-        }
-    }
-    Ok(events)
-}
-
-async fn read_history(client: &OperatorClient, app: &str) -> anyhow::Result<VersionList> {
-    match client.get(&format!("{VERSIONS}{app}")).await {
-        // The app was removed in the meantime, or the masters are of an earlier release.
-        Err(CallError::Refused { .. } | CallError::UnexpectedResponse(_)) => {
-            Ok(VersionList::default())
-        }
-        response => Ok(serde_json::from_value(response?)?),
-    }
-}
-
-fn version_event(app: &str, version: &AppVersion) -> ClusterEvent {
-    let fields: Vec<_> = version
-        .fields
-        .iter()
-        .flatten()
-        .map(|it| it.path.as_str())
-        .collect();
-    let details = version.rollback_reason.clone().unwrap_or(fields.join(", "));
-    let state = if version.number == 1 {
-        "created"
-    } else {
-        "changed"
-    };
-    app_event(
-        app,
-        &version.version,
-        state,
-        format!("{}  {details}", version.name()),
-    )
-}
-
-fn deployment_events(record: DeploymentEvent) -> Vec<ClusterEvent> {
-    let (state, steps) = match record.event_type.as_str() {
-        "deployment_info" => ("deploying", vec![record.current_step]),
-        "deployment_success" => ("deployed", record.plan.steps),
-        "deployment_failed" => ("not deployed", record.plan.steps),
-        _ => return Vec::new(),
-    };
-    let reason = record.reason.unwrap_or_default();
-    let actions = steps.iter().flat_map(|step| &step.actions);
-    let events = actions.map(|action| {
-        // For example, `ScaleApplication` becomes `scale`.
-        let verb = action.action.trim_end_matches("Application").to_lowercase();
-        let message = format!("{verb}  {reason}");
-        app_event(&action.app, &record.timestamp, state, message)
-    });
-    events.collect()
-}
-
-/// The statuses with which masters have refused the stream since it was last open.
-#[derive(Default)]
-struct ReportedRefusals(BTreeSet<u16>);
-
-impl ReportedRefusals {
-    /// Records the status of a response, and returns whether it is a new refusal.
-    fn record(&mut self, status: http::StatusCode) -> bool {
-        if status.is_success() {
-            self.0.clear();
-            return false;
-        }
-        self.0.insert(status.as_u16())
-    }
 }
 
 /// Prints deployments until the output fails. Unreachable masters are skipped silently, since `regency events`
@@ -194,16 +81,58 @@ async fn print_stream(
         // A blank line ends each server-sent event. An incomplete event waits for the next frame.
         let end = unread.windows(2).rposition(|it| it == b"\n\n");
         let complete: Vec<u8> = unread.drain(..end.unwrap_or(0)).collect();
-        for line in complete.split(|it| *it == b'\n') {
-            if let Some(id) = line.strip_prefix(b"id: ") {
-                *last_id = Some(http::HeaderValue::from_bytes(id)?);
-            } else if let Some(data) = line.strip_prefix(b"data: ") {
-                let no_limit = usize::MAX;
-                flags.print(deployment_events(serde_json::from_slice(data)?), no_limit)?;
-            }
+        print_server_sent_events(&complete, flags, last_id)?;
+    }
+    Ok(())
+}
+
+fn print_server_sent_events(
+    bytes: &[u8],
+    flags: &Flags,
+    last_id: &mut Option<http::HeaderValue>,
+) -> anyhow::Result<()> {
+    for line in bytes.split(|it| *it == b'\n') {
+        if let Some(id) = line.strip_prefix(b"id: ") {
+            *last_id = Some(http::HeaderValue::from_bytes(id)?);
+        } else if let Some(data) = line.strip_prefix(b"data: ") {
+            let no_limit = usize::MAX;
+            flags.print(deployment_events(serde_json::from_slice(data)?), no_limit)?;
         }
     }
     Ok(())
+}
+
+fn deployment_events(record: DeploymentEvent) -> Vec<ClusterEvent> {
+    let (state, steps) = match record.event_type.as_str() {
+        "deployment_info" => ("deploying", vec![record.current_step]),
+        "deployment_success" => ("deployed", record.plan.steps),
+        "deployment_failed" => ("not deployed", record.plan.steps),
+        _ => return Vec::new(),
+    };
+    let reason = record.reason.unwrap_or_default();
+    let actions = steps.iter().flat_map(|step| &step.actions);
+    let events = actions.map(|action| {
+        // For example, `ScaleApplication` becomes `scale`.
+        let verb = action.action.trim_end_matches("Application").to_lowercase();
+        let message = format!("{verb}  {reason}");
+        app_event(&action.app, &record.timestamp, state, message)
+    });
+    events.collect()
+}
+
+/// The statuses with which masters have refused the stream since it was last open.
+#[derive(Default)]
+struct ReportedRefusals(BTreeSet<u16>);
+
+impl ReportedRefusals {
+    /// Records the status of a response, and returns whether it is a new refusal.
+    fn record(&mut self, status: http::StatusCode) -> bool {
+        if status.is_success() {
+            self.0.clear();
+            return false;
+        }
+        self.0.insert(status.as_u16())
+    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! missed. The [`Timeline`] remembers what is known of each task, agent and framework (its *subjects*), and turns that
 //! state and the later records of the stream into events.
 
+mod app_versions;
 mod deployments;
 mod event;
 mod timeline;
@@ -58,7 +59,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             Err(error) if error.is::<MasterSilent>() => subscribe(&client, &mut timeline).await?,
             result => result?,
         };
-        events.extend(deployments::recent_app_events(&client, flags).await?);
+        events.extend(app_versions::recent_app_events(&client, flags).await?);
         events.sort_by(|a, b| a.time.total_cmp(&b.time));
         flags.print(events, flags.limit)?;
         if flags.follow {

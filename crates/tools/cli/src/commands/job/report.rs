@@ -35,8 +35,7 @@ fn or_dash(text: Option<String>) -> String {
         .unwrap_or_else(|| "-".to_owned())
 }
 
-/// Remarks on a run: its cluster, the counts of an array, the reason for its state, preemptions, price, and the last
-/// line that up to three attempts wrote to their `progress` files.
+/// Remarks on a run, such as `in cluster east` and `3 of 10 succeeded`.
 fn details(run: &Run) -> Vec<String> {
     let counts = run.indexes;
     let mut parts = Vec::from_iter(run.cluster.as_ref().map(|it| format!("in cluster {it}")));
@@ -52,11 +51,20 @@ fn details(run: &Run) -> Vec<String> {
     if counts.skipped > 0 {
         parts.push(format!("{} not chosen", counts.skipped));
     }
+    parts.extend(reason_and_last_preemption(run));
+    if let (Some(pool), Some(price)) = (&run.pool, run.price) {
+        parts.push(format!("price {price} in pool '{pool}', paid {}", run.paid));
+    }
+    parts.extend(progress_lines(run));
+    parts
+}
+
+fn reason_and_last_preemption(run: &Run) -> Vec<String> {
     let printed_reason = run
         .reason
         .as_deref()
         .filter(|reason| !is_routine_wait(run, reason));
-    parts.extend(printed_reason.map(with_cluster_flag));
+    let mut parts = Vec::from_iter(printed_reason.map(with_cluster_flag));
     // The last preemption is left out if the reason already names its cause.
     if let Some(last) = run.preemptions.last()
         && printed_reason.is_none_or(|text| !text.contains(&last.cause))
@@ -66,21 +74,23 @@ fn details(run: &Run) -> Vec<String> {
             last.number, last.cause
         ));
     }
-    if let (Some(pool), Some(price)) = (&run.pool, run.price) {
-        parts.push(format!("price {price} in pool '{pool}', paid {}", run.paid));
-    }
+    parts
+}
+
+/// The last line that up to three attempts wrote to their `progress` files.
+fn progress_lines(run: &Run) -> Vec<String> {
     let lines = run
         .attempts
         .iter()
         .filter_map(|it| Some((it.index, it.progress.as_ref()?)));
-    parts.extend(lines.take(3).map(|(index, line)| {
-        if counts.total > 1 {
+    let lines = lines.take(3).map(|(index, line)| {
+        if run.indexes.total > 1 {
             format!("[{index}] {line}")
         } else {
             line.clone()
         }
-    }));
-    parts
+    });
+    lines.collect()
 }
 
 /// For example, `3 of 10 succeeded, 2 running`.

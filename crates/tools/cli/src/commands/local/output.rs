@@ -51,36 +51,7 @@ impl Reporter for StdoutReporter {
     fn ready(&self, ready: &ClusterInfo) {
         match self.format {
             OutputFormat::Json => self.print_json(ready),
-            OutputFormat::Lines => {
-                for master in &ready.masters {
-                    self.print(&format!(
-                        "master {} at {} (pid {})",
-                        master.id,
-                        master.url(),
-                        master.pid.unwrap_or_default()
-                    ));
-                }
-                for agent in &ready.agents {
-                    self.print(&format!(
-                        "agent {} at {} (pid {})",
-                        agent.id,
-                        agent.url(),
-                        agent.pid.unwrap_or_default()
-                    ));
-                }
-                if let Some(discovery) = &ready.discovery {
-                    self.print(&format!(
-                        "discovery at {}, DNS at {} (pid {})",
-                        discovery.url(),
-                        discovery.dns.as_deref().unwrap_or_default(),
-                        discovery.pid.unwrap_or_default()
-                    ));
-                }
-                self.print(&format!("data and logs in {}", ready.dir.display()));
-                for step in next_steps(ready, self.cluster.is_some()) {
-                    self.print(&format!("try in another terminal: {step}"));
-                }
-            }
+            OutputFormat::Lines => self.print_addresses_and_next_steps(ready),
             // `refresh` draws the live view instead.
             OutputFormat::Terminal => {}
         }
@@ -93,19 +64,7 @@ impl Reporter for StdoutReporter {
                 cluster: self.cluster,
                 event,
             }),
-            OutputFormat::Lines => {
-                let seconds = at_ms as f64 / 1000.0;
-                match event {
-                    Event::Progress(_) => {
-                        let is_due = self.reserve_progress_line(at_ms);
-                        if is_due {
-                            self.print(&format!("{seconds:8.3} {event}"));
-                        }
-                    }
-                    Event::Summary(_) => self.print(&event.to_string()),
-                    _ => self.print(&format!("{seconds:8.3} {event}")),
-                }
-            }
+            OutputFormat::Lines => self.print_event_line(at_ms, event),
             OutputFormat::Terminal => {
                 if let Event::Summary(summary) = event {
                     self.print(&summary.to_string());
@@ -139,6 +98,51 @@ impl StdoutReporter {
         let mut closed = self.closed.subscribe();
         async move {
             let _closed = closed.wait_for(|closed| *closed).await;
+        }
+    }
+
+    fn print_addresses_and_next_steps(&self, ready: &ClusterInfo) {
+        for master in &ready.masters {
+            self.print(&format!(
+                "master {} at {} (pid {})",
+                master.id,
+                master.url(),
+                master.pid.unwrap_or_default()
+            ));
+        }
+        for agent in &ready.agents {
+            self.print(&format!(
+                "agent {} at {} (pid {})",
+                agent.id,
+                agent.url(),
+                agent.pid.unwrap_or_default()
+            ));
+        }
+        if let Some(discovery) = &ready.discovery {
+            self.print(&format!(
+                "discovery at {}, DNS at {} (pid {})",
+                discovery.url(),
+                discovery.dns.as_deref().unwrap_or_default(),
+                discovery.pid.unwrap_or_default()
+            ));
+        }
+        self.print(&format!("data and logs in {}", ready.dir.display()));
+        for step in next_steps(ready, self.cluster.is_some()) {
+            self.print(&format!("try in another terminal: {step}"));
+        }
+    }
+
+    fn print_event_line(&self, at_ms: u64, event: &Event) {
+        let seconds = at_ms as f64 / 1000.0;
+        match event {
+            Event::Progress(_) => {
+                let is_due = self.reserve_progress_line(at_ms);
+                if is_due {
+                    self.print(&format!("{seconds:8.3} {event}"));
+                }
+            }
+            Event::Summary(_) => self.print(&event.to_string()),
+            _ => self.print(&format!("{seconds:8.3} {event}")),
         }
     }
 

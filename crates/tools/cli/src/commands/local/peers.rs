@@ -27,7 +27,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 struct QueueReporter {
     position: usize,
     infos: mpsc::UnboundedSender<(usize, ClusterInfo)>,
-    events: mpsc::UnboundedSender<(usize, u64, Event)>,
+    events: mpsc::UnboundedSender<QueuedEvent>,
+}
+
+#[derive(Debug)]
+struct QueuedEvent {
+    position: usize,
+    at_ms: u64,
+    event: Event,
 }
 
 // Sending fails only after a failed start, which has no output.
@@ -37,7 +44,11 @@ impl Reporter for QueueReporter {
     }
 
     fn event(&self, at_ms: u64, event: &Event) {
-        let _ = self.events.send((self.position, at_ms, event.clone()));
+        let _ = self.events.send(QueuedEvent {
+            position: self.position,
+            at_ms,
+            event: event.clone(),
+        });
     }
 
     fn refresh(&self, _: &Monitor) {}
@@ -69,14 +80,7 @@ pub(super) async fn run(
             infos: infos.clone(),
             events: events.clone(),
         };
-        let stdout_closed = select_all(outputs.iter().map(|it| Box::pin(it.closed())));
-        let mut failures = has_failed.subscribe();
-        let cancelled = async move {
-            tokio::select! {
-                _ = stdout_closed => {}
-                _ = failures.changed() => {}
-            }
-        };
+        let cancelled = stdout_closed_or_run_failed(&outputs, has_failed);
         runs.push(async move {
             let result = regency_local::run(cluster, options, Box::new(reporter), cancelled).await;
             if result.is_err() {
@@ -88,27 +92,48 @@ pub(super) async fn run(
     // Now only the runs hold senders, so the printer ends when they do.
     drop((infos, events));
 
-    let print = async {
-        let Some(ready) = await_all_ready(&mut queued_infos, outputs.len()).await else {
-            return;
-        };
-        if timeout(CONTACT_TIMEOUT, wait_until_peers_answer(&ready))
-            .await
-            .is_err()
-        {
-            tracing::warn!("peer cluster unreachable; see 'regency cluster list'");
-        }
-        print_ready(&outputs, &ready, is_json);
-        while let Some((position, at_ms, event)) = queued_events.recv().await {
-            outputs[position].event(at_ms, &event);
-        }
-    };
+    let print = print_queued(&outputs, &mut queued_infos, &mut queued_events, is_json);
     let (results, ()) = tokio::join!(join_all(runs), print);
     let verdicts = results.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
     let worst = [Verdict::Failed, Verdict::TooBusy]
         .into_iter()
         .find(|it| verdicts.contains(it));
     Ok(worst.unwrap_or(Verdict::Clean))
+}
+
+fn stdout_closed_or_run_failed(
+    outputs: &[StdoutReporter],
+    has_failed: &watch::Sender<bool>,
+) -> impl Future<Output = ()> + use<> {
+    let stdout_closed = select_all(outputs.iter().map(|it| Box::pin(it.closed())));
+    let mut failures = has_failed.subscribe();
+    async move {
+        tokio::select! {
+            _ = stdout_closed => {}
+            _ = failures.changed() => {}
+        }
+    }
+}
+
+async fn print_queued(
+    outputs: &[StdoutReporter],
+    infos: &mut mpsc::UnboundedReceiver<(usize, ClusterInfo)>,
+    events: &mut mpsc::UnboundedReceiver<QueuedEvent>,
+    is_json: bool,
+) {
+    let Some(ready) = await_all_ready(infos, outputs.len()).await else {
+        return;
+    };
+    if timeout(CONTACT_TIMEOUT, wait_until_peers_answer(&ready))
+        .await
+        .is_err()
+    {
+        tracing::warn!("peer cluster unreachable; see 'regency cluster list'");
+    }
+    print_ready(outputs, &ready, is_json);
+    while let Some(queued) = events.recv().await {
+        outputs[queued.position].event(queued.at_ms, &queued.event);
+    }
 }
 
 /// The descriptions of all clusters, in the order of their positions. Returns `None` if the runs end before all are ready.

@@ -1,0 +1,91 @@
+//! The past events of apps for `regency events`, from their versions.
+
+use std::time::UNIX_EPOCH;
+
+use regency_api::plan::{AppVersion, VersionList};
+use regency_api::routes::VERSIONS;
+use regency_operator::{CallError, OperatorClient};
+use serde::Deserialize;
+
+use super::Flags;
+use super::event::{ClusterEvent, now_in_seconds};
+
+/// The most apps whose versions are read, with one request each.
+const HISTORIES_MAX: usize = 50;
+
+#[derive(Debug, Deserialize)]
+struct AppList {
+    apps: Vec<ListedApp>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ListedApp {
+    id: String,
+    version: String,
+}
+
+/// One event for each version of the most recently changed apps. Any other app gets one event, for its last change.
+pub(super) async fn recent_app_events(
+    client: &OperatorClient,
+    flags: &Flags,
+) -> anyhow::Result<Vec<ClusterEvent>> {
+    let mut apps = AppList::deserialize(client.get("/v2/apps").await?)?.apps;
+    apps.retain(|it| it.id.contains(flags.filter.trim_matches('/')));
+    // A version is the time of the change, so this puts the oldest first.
+    apps.sort_by(|a, b| a.version.cmp(&b.version));
+    let mut events = Vec::new();
+    for (n, app) in apps.into_iter().rev().enumerate() {
+        let history = if n < HISTORIES_MAX.min(flags.limit) {
+            read_history(client, &app.id).await?
+        } else {
+            VersionList::default()
+        };
+        events.extend(history.versions.iter().map(|it| version_event(&app.id, it)));
+        if history.versions.is_empty() {
+            events.push(app_event(&app.id, &app.version, "changed", String::new()));
+        }
+    }
+    Ok(events)
+}
+
+async fn read_history(client: &OperatorClient, app: &str) -> anyhow::Result<VersionList> {
+    match client.get(&format!("{VERSIONS}{app}")).await {
+        // The app was removed in the meantime, or the masters are of an earlier release.
+        Err(CallError::Refused { .. } | CallError::UnexpectedResponse(_)) => {
+            Ok(VersionList::default())
+        }
+        response => Ok(serde_json::from_value(response?)?),
+    }
+}
+
+fn version_event(app: &str, version: &AppVersion) -> ClusterEvent {
+    let fields: Vec<_> = version
+        .fields
+        .iter()
+        .flatten()
+        .map(|it| it.path.as_str())
+        .collect();
+    let details = version.rollback_reason.clone().unwrap_or(fields.join(", "));
+    let state = if version.number == 1 {
+        "created"
+    } else {
+        "changed"
+    };
+    app_event(
+        app,
+        &version.version,
+        state,
+        format!("{}  {details}", version.name()),
+    )
+}
+
+pub(super) fn app_event(app: &str, time: &str, state: &str, message: String) -> ClusterEvent {
+    let time = humantime::parse_rfc3339(time)
+        .ok()
+        .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    ClusterEvent {
+        time: time.map_or_else(now_in_seconds, |it| it.as_secs_f64()),
+        message,
+        ..ClusterEvent::new("app", app.to_owned(), app.to_owned(), state)
+    }
+}
