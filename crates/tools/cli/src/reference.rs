@@ -22,6 +22,68 @@ unless a command says otherwise.
 ";
 const TABLE_HEAD: &str = "\n| flag | default | description |\n|---|---|---|\n";
 
+fn page() -> Result<String, std::fmt::Error> {
+    let mut program = crate::command_line();
+    program.build();
+    let commands = flatten("regency".to_owned(), &program);
+    let shared_rows = rows_of_shared_flags(&commands);
+
+    let mut page = HEAD.to_owned();
+    write_index(&mut page, &program)?;
+    for (name, command) in commands.iter().skip(1) {
+        write_section(&mut page, name, command, &shared_rows)?;
+    }
+    write!(page, "\n## Shared flags\n{TABLE_HEAD}")?;
+    page.extend(shared_rows);
+    Ok(page)
+}
+
+fn write_index(page: &mut String, program: &Command) -> std::fmt::Result {
+    for (heading, names) in help::GROUPS {
+        write!(page, "\n| {heading} | purpose |\n|---|---|\n")?;
+        for name in names.split(' ') {
+            let about = program.find_subcommand(name).and_then(Command::get_about);
+            let about = markdown(&about.expect("a command with help").to_string());
+            writeln!(page, "| [`{name}`](#regency-{name}) | {about} |")?;
+        }
+    }
+    Ok(())
+}
+
+fn write_section(
+    page: &mut String,
+    name: &str,
+    command: &Command,
+    shared_rows: &BTreeSet<String>,
+) -> std::fmt::Result {
+    let about = command.get_long_about().or(command.get_about());
+    let about = about.map(ToString::to_string).unwrap_or_default();
+    write!(page, "\n## {name}\n\n{}\n", markdown(&about))?;
+    if !command.has_subcommands() {
+        write!(
+            page,
+            "\nFor example: `{}`.\n",
+            help::examples(name).join("`, `")
+        )?;
+    }
+    let (shared, own): (Vec<&Arg>, Vec<&Arg>) =
+        arguments(command).partition(|arg| shared_rows.contains(&row(arg)));
+    if !own.is_empty() {
+        page.push_str(TABLE_HEAD);
+        page.extend(own.into_iter().map(row));
+    }
+    let shared = shared.iter().filter_map(|arg| arg.get_long());
+    let shared: Vec<String> = shared.map(|long| format!("`--{long}`")).collect();
+    if shared.is_empty() {
+        return Ok(());
+    }
+    write!(
+        page,
+        "\n[Shared flags](#shared-flags): {}.\n",
+        shared.join(", ")
+    )
+}
+
 /// This command and all visible ones below it, each with its full name.
 pub(crate) fn flatten(name: String, command: &Command) -> Vec<(String, &Command)> {
     let visible = command.get_subcommands().filter(|it| !it.is_hide_set());
@@ -50,6 +112,29 @@ fn markdown(help: &str) -> String {
 }
 
 fn row(arg: &Arg) -> String {
+    let short = match (arg.get_short(), arg.get_long()) {
+        (Some(short), Some(_)) => format!("`-{short}`, "),
+        _ => String::new(),
+    };
+    let flag = format!("{short}`{arg}`");
+    let cells = [flag, default_cell(arg), description_cell(arg)].map(|cell| {
+        let words: Vec<&str> = cell.split_whitespace().collect();
+        words.join(" ").replace('|', "\\|")
+    });
+    format!("| {} |\n", cells.join(" | "))
+}
+
+fn default_cell(arg: &Arg) -> String {
+    let defaults = arg.get_default_values().iter().filter(|it| !it.is_empty());
+    let defaults: Vec<String> = defaults.map(|it| format!("`{}`", it.display())).collect();
+    match (arg.is_required_set(), arg.get_action().takes_values()) {
+        (true, _) => "required".to_owned(),
+        (false, true) => defaults.join(", "),
+        (false, false) => String::new(),
+    }
+}
+
+fn description_cell(arg: &Arg) -> String {
     let help = arg.get_long_help().or(arg.get_help());
     let mut text = help.map(|it| markdown(&it.to_string())).unwrap_or_default();
     if !text.ends_with('.') {
@@ -70,22 +155,7 @@ fn row(arg: &Arg) -> String {
     if let Some(variable) = arg.get_env() {
         text += &format!(" Variable: `{}`.", variable.display());
     }
-    let defaults = arg.get_default_values().iter().filter(|it| !it.is_empty());
-    let defaults: Vec<String> = defaults.map(|it| format!("`{}`", it.display())).collect();
-    let default = match (arg.is_required_set(), takes_value) {
-        (true, _) => "required".to_owned(),
-        (false, true) => defaults.join(", "),
-        (false, false) => String::new(),
-    };
-    let short = match (arg.get_short(), arg.get_long()) {
-        (Some(short), Some(_)) => format!("`-{short}`, "),
-        _ => String::new(),
-    };
-    let cells = [format!("{short}`{arg}`"), default, text].map(|cell| {
-        let words: Vec<&str> = cell.split_whitespace().collect();
-        words.join(" ").replace('|', "\\|")
-    });
-    format!("| {} |\n", cells.join(" | "))
+    text
 }
 
 fn rows_of_shared_flags(commands: &[(String, &Command)]) -> BTreeSet<String> {
@@ -96,54 +166,6 @@ fn rows_of_shared_flags(commands: &[(String, &Command)]) -> BTreeSet<String> {
     // A positional argument, whose row has no leading `-`, is never shared.
     uses.retain(|row, n_commands| *n_commands >= SHARED_MIN && row.starts_with("| `-"));
     uses.into_keys().collect()
-}
-
-fn page() -> Result<String, std::fmt::Error> {
-    let mut program = crate::command_line();
-    program.build();
-    let commands = flatten("regency".to_owned(), &program);
-    let shared_rows = rows_of_shared_flags(&commands);
-
-    let mut page = HEAD.to_owned();
-    for (heading, names) in help::GROUPS {
-        write!(page, "\n| {heading} | purpose |\n|---|---|\n")?;
-        for name in names.split(' ') {
-            let about = program.find_subcommand(name).and_then(Command::get_about);
-            let about = markdown(&about.expect("a command with help").to_string());
-            writeln!(page, "| [`{name}`](#regency-{name}) | {about} |")?;
-        }
-    }
-    for (name, command) in commands.iter().skip(1) {
-        let about = command.get_long_about().or(command.get_about());
-        let about = about.map(ToString::to_string).unwrap_or_default();
-        write!(page, "\n## {name}\n\n{}\n", markdown(&about))?;
-        if !command.has_subcommands() {
-            write!(
-                page,
-                "\nFor example: `{}`.\n",
-                help::examples(name).join("`, `")
-            )?;
-        }
-        let (shared, own): (Vec<&Arg>, Vec<&Arg>) =
-            arguments(command).partition(|arg| shared_rows.contains(&row(arg)));
-        if !own.is_empty() {
-            page += TABLE_HEAD;
-            page.extend(own.into_iter().map(row));
-        }
-        let shared = shared.iter().filter_map(|arg| arg.get_long());
-        let shared: Vec<String> = shared.map(|long| format!("`--{long}`")).collect();
-        if shared.is_empty() {
-            continue;
-        }
-        write!(
-            page,
-            "\n[Shared flags](#shared-flags): {}.\n",
-            shared.join(", ")
-        )?;
-    }
-    write!(page, "\n## Shared flags\n{TABLE_HEAD}")?;
-    page.extend(shared_rows);
-    Ok(page)
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! A *plan* says what applying one definition would change. It *fits* if nothing keeps its tasks from starting now.
 
 use anyhow::ensure;
-use regency_api::plan::{ChangePlan, FieldChange, VersionList};
+use regency_api::plan::{AppVersion, ChangePlan, FieldChange, VersionList};
 use regency_jobs::federation::ROOM_UNCHECKED_WARNING;
 use regency_telemetry::printable;
 use regency_workload::preview::text_diff;
@@ -41,32 +41,8 @@ pub(super) fn check_fit(plans: &[ChangePlan]) -> anyhow::Result<()> {
 }
 
 fn describe(plan: &ChangePlan) -> String {
-    // A start and a stop make one restart: 5 starts and 3 stops are printed as 3 restarts and 2 starts.
-    let restarts = plan.starts.min(plan.stops);
-    let counts = [
-        ("restarts", restarts),
-        ("starts", plan.starts - restarts),
-        ("stops", plan.stops - restarts),
-    ];
-    let mut effects: Vec<_> = counts
-        .iter()
-        .filter(|(_, n)| *n > 0)
-        .map(|(verb, n)| format!("{verb} {n} instance(s)"))
-        .collect();
-    if effects.is_empty() {
-        effects.push("restarts nothing".to_owned());
-    }
-    // The masters check no room for a removal, nor for a job that names a peer cluster, which has this warning.
-    let was_room_checked =
-        plan.action != "remove" && !plan.warnings.iter().any(|it| it == ROOM_UNCHECKED_WARNING);
-    if let Some(obstacle) = &plan.obstacle {
-        effects.push(format!(
-            "DOES NOT FIT: {}",
-            printable(&with_cluster_flag(obstacle))
-        ));
-    } else if was_room_checked {
-        effects.push("fits".to_owned());
-    }
+    let mut effects = instance_effects(plan);
+    effects.extend(describe_fit(plan));
     let warnings = plan
         .warnings
         .iter()
@@ -85,6 +61,38 @@ fn describe(plan: &ChangePlan) -> String {
         describe_field_changes(&plan.fields),
         effects.join("; ")
     )
+}
+
+fn instance_effects(plan: &ChangePlan) -> Vec<String> {
+    // A start and a stop make one restart: 5 starts and 3 stops are printed as 3 restarts and 2 starts.
+    let restarts = plan.starts.min(plan.stops);
+    let counts = [
+        ("restarts", restarts),
+        ("starts", plan.starts - restarts),
+        ("stops", plan.stops - restarts),
+    ];
+    let mut effects: Vec<_> = counts
+        .iter()
+        .filter(|(_, n)| *n > 0)
+        .map(|(verb, n)| format!("{verb} {n} instance(s)"))
+        .collect();
+    if effects.is_empty() {
+        effects.push("restarts nothing".to_owned());
+    }
+    effects
+}
+
+fn describe_fit(plan: &ChangePlan) -> Option<String> {
+    if let Some(obstacle) = &plan.obstacle {
+        return Some(format!(
+            "DOES NOT FIT: {}",
+            printable(&with_cluster_flag(obstacle))
+        ));
+    }
+    // The masters check no room for a removal, nor for a job that names a peer cluster, which has this warning.
+    let was_room_checked =
+        plan.action != "remove" && !plan.warnings.iter().any(|it| it == ROOM_UNCHECKED_WARNING);
+    was_room_checked.then(|| "fits".to_owned())
 }
 
 /// A line for each volume that is concerned.
@@ -124,33 +132,38 @@ fn describe_field_change(change: &FieldChange) -> String {
 
 pub(super) fn history(list: &VersionList) -> String {
     let versions = list.versions.iter().enumerate().map(|(n, version)| {
-        let rollback = version
-            .rollback_reason
-            .as_deref()
-            .map(|it| format!("\n  {}", printable(it)))
-            .unwrap_or_default();
-        let mut remarks = String::new();
-        if n == 0 {
-            remarks += ", current";
-        }
-        if version.serving > 0 {
-            remarks += &format!(", {} serving", version.serving);
-        }
-        if version.crashed > 0 {
-            remarks += &format!(", {} CRASHED", version.crashed);
-        }
-        remarks += match version.fields.as_deref() {
-            Some([]) => ", no changed field",
-            Some(_) => "",
-            None => ", the oldest that is kept",
-        };
-        format!(
-            "{}  {} by {}{remarks}{rollback}{}",
-            version.name(),
-            version.version,
-            printable(version.author.as_deref().unwrap_or("anonymous")),
-            describe_field_changes(version.fields.as_deref().unwrap_or_default())
-        )
+        let is_current = n == 0;
+        describe_version(version, is_current)
     });
     versions.collect::<Vec<_>>().join("\n")
+}
+
+fn describe_version(version: &AppVersion, is_current: bool) -> String {
+    let rollback = version
+        .rollback_reason
+        .as_deref()
+        .map(|it| format!("\n  {}", printable(it)))
+        .unwrap_or_default();
+    let mut remarks = String::new();
+    if is_current {
+        remarks += ", current";
+    }
+    if version.serving > 0 {
+        remarks += &format!(", {} serving", version.serving);
+    }
+    if version.crashed > 0 {
+        remarks += &format!(", {} CRASHED", version.crashed);
+    }
+    remarks += match version.fields.as_deref() {
+        Some([]) => ", no changed field",
+        Some(_) => "",
+        None => ", the oldest that is kept",
+    };
+    format!(
+        "{}  {} by {}{remarks}{rollback}{}",
+        version.name(),
+        version.version,
+        printable(version.author.as_deref().unwrap_or("anonymous")),
+        describe_field_changes(version.fields.as_deref().unwrap_or_default())
+    )
 }

@@ -58,39 +58,7 @@ pub(crate) enum SecretCommand {
 pub(crate) fn run(command: SecretCommand) -> anyhow::Result<ExitCode> {
     block_on(async {
         match command {
-            SecretCommand::Set { name, raw, common } => {
-                let input = if io::stdin().is_terminal() {
-                    prompt_without_echo().await?
-                } else {
-                    read_input()?
-                };
-                let value = if raw {
-                    &input
-                } else {
-                    without_line_end(&input)
-                };
-                ensure!(
-                    raw || !value.is_empty(),
-                    "standard input is empty; add --raw to store an empty value"
-                );
-                if name.contains("__dcos_base64__") {
-                    writeln!(
-                        io::stderr(),
-                        "warning: unlike DC/OS, Regency does not decode a secret of this name; if the value is base64, set it again through 'base64 -d'"
-                    )?;
-                }
-                let body = json!(SecretValue {
-                    data: BASE64_STANDARD.encode(value)
-                });
-                send_and_print(
-                    &common,
-                    Method::PUT,
-                    &path_below(SECRETS, &name)?,
-                    Some(body),
-                    |list| describe_stored(list, value.len()),
-                )
-                .await
-            }
+            SecretCommand::Set { name, raw, common } => set(&name, raw, &common).await,
             SecretCommand::List(common) => {
                 send_and_print(&common, Method::GET, SECRETS, None, report).await
             }
@@ -116,6 +84,40 @@ pub(crate) fn run(command: SecretCommand) -> anyhow::Result<ExitCode> {
             }
         }
     })
+}
+
+async fn set(name: &str, raw: bool, common: &QueryFlags) -> anyhow::Result<()> {
+    let input = if io::stdin().is_terminal() {
+        prompt_without_echo().await?
+    } else {
+        read_input()?
+    };
+    let value = if raw {
+        &input
+    } else {
+        without_line_end(&input)
+    };
+    ensure!(
+        raw || !value.is_empty(),
+        "standard input is empty; add --raw to store an empty value"
+    );
+    if name.contains("__dcos_base64__") {
+        writeln!(
+            io::stderr(),
+            "warning: unlike DC/OS, Regency does not decode a secret of this name; if the value is base64, set it again through 'base64 -d'"
+        )?;
+    }
+    let body = json!(SecretValue {
+        data: BASE64_STANDARD.encode(value)
+    });
+    send_and_print(
+        common,
+        Method::PUT,
+        &path_below(SECRETS, name)?,
+        Some(body),
+        |list| describe_stored(list, value.len()),
+    )
+    .await
 }
 
 fn read_input() -> anyhow::Result<Vec<u8>> {

@@ -82,45 +82,40 @@ pub(super) fn rows(all: &SecurityByMaster, now_ms: u64) -> Vec<[String; 2]> {
         add("tls", tls_summary(all, now_ms));
     }
     if uses_acls {
-        add(
-            "acls",
-            describe_setting(all, |master| {
-                master
-                    .status
-                    .authorization
-                    .clone()
-                    .unwrap_or_else(|| "off".to_owned())
-            }),
-        );
+        add("acls", acl_summary(all));
     }
-    for (id, master) in all
-        .iter()
-        .filter(|(_, master)| !master.status.tls.plain_peers.is_empty())
-    {
-        add(
-            "plain",
-            format!(
-                "master {id}: {}",
-                plain_peer_list(&master.status.tls.plain_peers)
-            ),
-        );
+    for (id, master) in all {
+        let peers = &master.status.tls.plain_peers;
+        if !peers.is_empty() {
+            add("plain", format!("master {id}: {}", plain_peer_list(peers)));
+        }
     }
-    if let Some(text) = differing_acls_warning(all) {
+    let is_secured = uses_tls || uses_acls;
+    for text in warning_texts(all, now_ms, is_secured) {
         add("warning", text);
     }
-    let warnings = [
-        group_masters_by(all, |master| certificate_warning(master, now_ms)),
-        group_masters_by(all, reload_warning),
-        group_masters_by(all, insecure_warning),
-        group_masters_by(all, |master| {
-            let error = master.unknown.as_ref().filter(|_| uses_tls || uses_acls)?;
-            Some(format!("TLS and ACLs unknown: {error}"))
-        }),
-    ];
-    for (text, masters) in warnings.into_iter().flatten() {
-        add("warning", format!("{masters}: {text}"));
-    }
     rows
+}
+
+fn warning_texts(all: &SecurityByMaster, now_ms: u64, is_secured: bool) -> Vec<String> {
+    let mut texts = Vec::from_iter(differing_acls_warning(all));
+    let mut groups = group_masters_by(all, |master| certificate_warning(master, now_ms));
+    groups.extend(group_masters_by(all, reload_warning));
+    groups.extend(group_masters_by(all, insecure_warning));
+    if is_secured {
+        groups.extend(group_masters_by(all, unknown_status_warning));
+    }
+    for (text, masters) in groups {
+        texts.push(format!("{masters}: {text}"));
+    }
+    texts
+}
+
+fn acl_summary(all: &SecurityByMaster) -> String {
+    describe_setting(all, |master| {
+        let authorization = master.status.authorization.as_deref();
+        authorization.unwrap_or("off").to_owned()
+    })
 }
 
 /// The TLS modes, and the days until the first certificate of a master or CA expires.
@@ -171,6 +166,11 @@ fn reload_warning(master: &MasterSecurity) -> Option<String> {
 fn insecure_warning(master: &MasterSecurity) -> Option<String> {
     let reason = master.status.insecure.as_ref()?;
     Some(format!("insecure: {reason} [runbook insecure-listener]"))
+}
+
+fn unknown_status_warning(master: &MasterSecurity) -> Option<String> {
+    let error = master.unknown.as_ref()?;
+    Some(format!("TLS and ACLs unknown: {error}"))
 }
 
 /// Each value with the masters that have it, such as `("require", "masters 1, 2")`.

@@ -35,17 +35,6 @@ pub(crate) struct Flags {
     leader_changes: bool,
 }
 
-/// Whether the problem is of a kind that the rows of [`security`] report already, with its masters grouped.
-fn is_among_security_rows(problem: &Problem) -> bool {
-    let kinds = [
-        "certificate-",
-        "file-invalid",
-        "insecure-listener",
-        "acls-differ",
-    ];
-    problem.area == ProblemArea::Masters && kinds.iter().any(|it| problem.runbook.starts_with(it))
-}
-
 /// Prints the status. Exits with 0 if the masters are healthy, and with 1 if they are not or there is no leader.
 pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
     if flags.leader_changes {
@@ -126,7 +115,12 @@ async fn print_leaderless(
     let mut voters = members.body.members;
     voters.retain(|member| member.voter);
     let statuses = fetch_statuses(operator, &voters).await;
-    let with_status = || voters.iter().zip(&statuses);
+    print(leaderless_text(&voters, &statuses))?;
+    Ok(ExitCode::FAILURE)
+}
+
+fn leaderless_text(voters: &[Member], statuses: &[Option<Status>]) -> String {
+    let with_status = || voters.iter().zip(statuses);
     let silent = with_status().filter(|(_, status)| status.is_none());
     let silent =
         silent.map(|(voter, _)| format!("master {} at {} does not answer", voter.id, voter.http));
@@ -146,8 +140,7 @@ async fn print_leaderless(
         ["masters".to_owned(), masters],
     ];
     rows.extend(silent.chain(slow).map(|text| ["problem".to_owned(), text]));
-    print(table(["cluster", "NOT HEALTHY"], rows))?;
-    Ok(ExitCode::FAILURE)
+    table(["cluster", "NOT HEALTHY"], rows)
 }
 
 /// The slowness, if any, that may keep a responding master from winning an election.
@@ -264,6 +257,17 @@ fn problem_texts(health: &Health, report: &ProblemReport, has_security_rows: boo
         }
     }
     texts
+}
+
+/// Whether the problem is of a kind that the rows of [`security`] report already, with its masters grouped.
+fn is_among_security_rows(problem: &Problem) -> bool {
+    let kinds = [
+        "certificate-",
+        "file-invalid",
+        "insecure-listener",
+        "acls-differ",
+    ];
+    problem.area == ProblemArea::Masters && kinds.iter().any(|it| problem.runbook.starts_with(it))
 }
 
 fn describe_leader(health: &Health) -> String {

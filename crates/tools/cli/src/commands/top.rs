@@ -81,8 +81,34 @@ fn row(id: String, host: &str, consumption: Consumption) -> [String; 4] {
     ]
 }
 
-/// Three tables: the use of each whole machine, the sum of each agent's tasks, and the largest tasks.
 fn report(usage: &Usage, flags: &Flags) -> String {
+    let tables = [
+        machines_table(usage),
+        task_sums_table(usage),
+        largest_tasks_table(usage, flags),
+    ];
+    tables.join("\n\n")
+}
+
+fn machines_table(usage: &Usage) -> String {
+    let machine_rows = usage.agents.iter().filter_map(|agent| {
+        let machine = agent.machine?;
+        let id = short_id::agent(&agent.id).to_owned();
+        let [id, host, cpus, mem] = row(id, &agent.hostname, machine.total);
+        let disk = format!(
+            "{:.0} of {:.0}",
+            machine.disk_used / 1024.0,
+            machine.disk / 1024.0
+        );
+        Some([id, host, cpus, mem, disk])
+    });
+    table(
+        ["machine of", "host", "cpus", "memory, MiB", "disk, GiB"],
+        machine_rows,
+    )
+}
+
+fn task_sums_table(usage: &Usage) -> String {
     let task_sum_rows = usage.agents.iter().map(|agent| {
         let id = short_id::agent(&agent.id).to_owned();
         match &agent.error {
@@ -95,6 +121,10 @@ fn report(usage: &Usage, flags: &Flags) -> String {
             ],
         }
     });
+    table(["tasks of", "host", "cpus", "memory, MiB"], task_sum_rows)
+}
+
+fn largest_tasks_table(usage: &Usage, flags: &Flags) -> String {
     let mut tasks: Vec<_> = usage
         .agents
         .iter()
@@ -106,26 +136,7 @@ fn report(usage: &Usage, flags: &Flags) -> String {
         .iter()
         .take(limit)
         .map(|(it, host)| row(short_id::task(&it.id), host, it.total));
-    let machine_rows = usage.agents.iter().filter_map(|agent| {
-        let machine = agent.machine?;
-        let id = short_id::agent(&agent.id).to_owned();
-        let [id, host, cpus, mem] = row(id, &agent.hostname, machine.total);
-        let disk = format!(
-            "{:.0} of {:.0}",
-            machine.disk_used / 1024.0,
-            machine.disk / 1024.0
-        );
-        Some([id, host, cpus, mem, disk])
-    });
-    let tables = [
-        table(
-            ["machine of", "host", "cpus", "memory, MiB", "disk, GiB"],
-            machine_rows,
-        ),
-        table(["tasks of", "host", "cpus", "memory, MiB"], task_sum_rows),
-        table(["task", "host", "cpus", "memory, MiB"], task_rows),
-    ];
-    let mut text = tables.join("\n\n");
+    let mut text = table(["task", "host", "cpus", "memory, MiB"], task_rows);
     if tasks.len() > limit {
         text += &format!("\n and {} more; see --limit", tasks.len() - limit);
     }

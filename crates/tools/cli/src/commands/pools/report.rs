@@ -25,36 +25,8 @@ pub(super) fn list(list: &PoolList) -> String {
     lines.join("\n")
 }
 
-/// The table with one row for each resource of each pool. Every pool has at least a row for `cpus`.
 fn capacity_table(pools: &[Pool]) -> String {
-    let rows = pools.iter().flat_map(|pool| {
-        let named = pool
-            .guarantee
-            .keys()
-            .chain(pool.limit.keys())
-            .chain(pool.used.keys())
-            .map(String::as_str);
-        let names: BTreeSet<&str> = named.chain(["cpus"]).collect();
-        names.into_iter().enumerate().map(move |(row_index, name)| {
-            let in_first_row = |text: String| if row_index == 0 { text } else { String::new() };
-            let cell = |amounts: &Amounts, if_absent: &str| {
-                amounts
-                    .get(name)
-                    .map_or_else(|| if_absent.to_owned(), f64::to_string)
-            };
-            [
-                in_first_row(pool.name.clone()),
-                in_first_row(pool.priority.to_string()),
-                name.to_owned(),
-                cell(&pool.guarantee, "-"),
-                cell(&pool.limit, "-"),
-                cell(&pool.used, "0"),
-                cell(&pool.lent, if pool.lend { "0" } else { "-" }),
-                cell(&pool.waiting, "0"),
-                cell(&pool.overhang, "-"),
-            ]
-        })
-    });
+    let rows = pools.iter().flat_map(capacity_rows);
     table(
         [
             "pool",
@@ -69,6 +41,36 @@ fn capacity_table(pools: &[Pool]) -> String {
         ],
         rows,
     )
+}
+
+/// One row for each resource of the pool, and always one for `cpus`.
+fn capacity_rows(pool: &Pool) -> impl Iterator<Item = [String; 9]> {
+    let named = pool
+        .guarantee
+        .keys()
+        .chain(pool.limit.keys())
+        .chain(pool.used.keys())
+        .map(String::as_str);
+    let names: BTreeSet<&str> = named.chain(["cpus"]).collect();
+    names.into_iter().enumerate().map(move |(row_index, name)| {
+        let in_first_row = |text: String| if row_index == 0 { text } else { String::new() };
+        let cell = |amounts: &Amounts, if_absent: &str| {
+            amounts
+                .get(name)
+                .map_or_else(|| if_absent.to_owned(), f64::to_string)
+        };
+        [
+            in_first_row(pool.name.clone()),
+            in_first_row(pool.priority.to_string()),
+            name.to_owned(),
+            cell(&pool.guarantee, "-"),
+            cell(&pool.limit, "-"),
+            cell(&pool.used, "0"),
+            cell(&pool.lent, if pool.lend { "0" } else { "-" }),
+            cell(&pool.waiting, "0"),
+            cell(&pool.overhang, "-"),
+        ]
+    })
 }
 
 fn format_amounts(amounts: &Amounts) -> String {

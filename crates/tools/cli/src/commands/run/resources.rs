@@ -6,39 +6,6 @@ use regency_client::v1::{Resource, value};
 #[derive(Debug, Clone)]
 pub(super) struct RemainingResources(Vec<Resource>);
 
-/// Amounts are in thousandths, as masters count them.
-fn thousandths(amount: f64) -> i64 {
-    (amount * 1_000.0).round() as i64
-}
-
-fn amount(resource: &Resource) -> i64 {
-    resource
-        .scalar
-        .as_ref()
-        .map_or(0, |scalar| thousandths(scalar.value))
-}
-
-/// Removes the given port, or else the first, by splitting its range.
-fn remove_port(ranges: &mut Vec<value::Range>, port: Option<u64>) -> Option<u64> {
-    let has_port =
-        |range: &value::Range| port.is_none_or(|it| (range.begin..=range.end).contains(&it));
-    let range = ranges.remove(ranges.iter().position(has_port)?);
-    let port = port.unwrap_or(range.begin);
-    if port > range.begin {
-        ranges.push(value::Range {
-            end: port - 1,
-            ..range
-        });
-    }
-    if port < range.end {
-        ranges.push(value::Range {
-            begin: port + 1,
-            ..range
-        });
-    }
-    Some(port)
-}
-
 impl RemainingResources {
     /// The offered resources, except revocable ones and disks with `DiskInfo`, such as persistent volumes.
     pub(super) fn from_offered(offered: &[Resource]) -> Self {
@@ -48,7 +15,7 @@ impl RemainingResources {
 
     pub(super) fn amount(&self, name: &str) -> f64 {
         let of_name = self.0.iter().filter(|resource| resource.name == name);
-        of_name.map(amount).sum::<i64>() as f64 / 1_000.0
+        of_name.map(amount_thousandths).sum::<i64>() as f64 / 1_000.0
     }
 
     /// Takes these amounts, all or none; what is reserved for the role goes first.
@@ -102,7 +69,7 @@ impl RemainingResources {
         self.0
             .sort_by_key(|resource| resource.reservations.is_empty());
         for resource in self.0.iter_mut().filter(|resource| resource.name == name) {
-            let part = demand.min(amount(resource));
+            let part = demand.min(amount_thousandths(resource));
             if part <= 0 {
                 continue;
             }
@@ -113,11 +80,44 @@ impl RemainingResources {
                 scalar: Some(scalar(part)),
                 ..resource.clone()
             });
-            resource.scalar = Some(scalar(amount(resource) - part));
+            resource.scalar = Some(scalar(amount_thousandths(resource) - part));
             demand -= part;
         }
         (demand <= 0).then_some(allocation)
     }
+}
+
+/// Amounts are in thousandths, as masters count them.
+fn thousandths(amount: f64) -> i64 {
+    (amount * 1_000.0).round() as i64
+}
+
+fn amount_thousandths(resource: &Resource) -> i64 {
+    resource
+        .scalar
+        .as_ref()
+        .map_or(0, |scalar| thousandths(scalar.value))
+}
+
+/// Removes the given port, or else the first, by splitting its range.
+fn remove_port(ranges: &mut Vec<value::Range>, port: Option<u64>) -> Option<u64> {
+    let has_port =
+        |range: &value::Range| port.is_none_or(|it| (range.begin..=range.end).contains(&it));
+    let range = ranges.remove(ranges.iter().position(has_port)?);
+    let port = port.unwrap_or(range.begin);
+    if port > range.begin {
+        ranges.push(value::Range {
+            end: port - 1,
+            ..range
+        });
+    }
+    if port < range.end {
+        ranges.push(value::Range {
+            begin: port + 1,
+            ..range
+        });
+    }
+    Some(port)
 }
 
 #[cfg(test)]
@@ -138,7 +138,7 @@ mod tests {
         let allocation = remaining
             .take(&[("cpus", 0.7), ("mem", 60.0)])
             .expect("enough");
-        let amounts: Vec<i64> = allocation.iter().map(amount).collect();
+        let amounts: Vec<i64> = allocation.iter().map(amount_thousandths).collect();
         assert_eq!(amounts, [500, 200, 60_000]);
         assert_eq!(allocation[0].reservations.len(), 1);
         assert_eq!(

@@ -57,21 +57,20 @@ impl TaskSpec {
         resources: Vec<Resource>,
         host_ports: &[u16],
     ) -> TaskInfo {
-        let mappings = self
-            .ports
-            .iter()
-            .zip(host_ports)
-            .map(|(it, host)| PortMapping {
-                host_port: (*host).into(),
-                container_port: it.container.unwrap_or(*host).into(),
-                protocol: Some(it.protocol.to_owned()),
-            });
-        let mut container = self.container.clone();
-        if self.maps_ports
-            && let Some(docker) = container.as_mut().and_then(|it| it.docker.as_mut())
-        {
-            docker.port_mappings = mappings.collect();
+        TaskInfo {
+            name: self.name.clone(),
+            task_id: TaskId {
+                value: id.to_owned(),
+            },
+            agent_id: offer.agent_id.clone(),
+            resources,
+            command: Some(self.command_info(host_ports)),
+            container: self.container_info(host_ports),
+            ..TaskInfo::default()
         }
+    }
+
+    fn command_info(&self, host_ports: &[u16]) -> CommandInfo {
         let ports = host_ports
             .iter()
             .enumerate()
@@ -96,27 +95,36 @@ impl TaskSpec {
             Some((_program, rest)) if in_docker => rest.to_vec(),
             _ => self.command.clone(),
         };
-        TaskInfo {
-            name: self.name.clone(),
-            task_id: TaskId {
-                value: id.to_owned(),
-            },
-            agent_id: offer.agent_id.clone(),
-            resources,
-            // The words themselves, without a shell between them and the program.
-            command: Some(CommandInfo {
-                shell: Some(false),
-                value: self.command.first().cloned(),
-                arguments,
-                uris: uris.collect(),
-                environment: Some(Environment {
-                    variables: variables.collect(),
-                }),
-                ..CommandInfo::default()
+        // The words themselves, without a shell between them and the program.
+        CommandInfo {
+            shell: Some(false),
+            value: self.command.first().cloned(),
+            arguments,
+            uris: uris.collect(),
+            environment: Some(Environment {
+                variables: variables.collect(),
             }),
-            container,
-            ..TaskInfo::default()
+            ..CommandInfo::default()
         }
+    }
+
+    fn container_info(&self, host_ports: &[u16]) -> Option<ContainerInfo> {
+        let mappings = self
+            .ports
+            .iter()
+            .zip(host_ports)
+            .map(|(it, host)| PortMapping {
+                host_port: (*host).into(),
+                container_port: it.container.unwrap_or(*host).into(),
+                protocol: Some(it.protocol.to_owned()),
+            });
+        let mut container = self.container.clone();
+        if self.maps_ports
+            && let Some(docker) = container.as_mut().and_then(|it| it.docker.as_mut())
+        {
+            docker.port_mappings = mappings.collect();
+        }
+        container
     }
 }
 

@@ -34,30 +34,14 @@ pub(crate) async fn confirm(
     for change in changes {
         deletions.extend(api.dry_run_for_deletions(change, flags.force).await?);
     }
-    // An app is deleted implicitly if the user did not name it.
-    let ids = deletions.iter().map(|it| it.id.clone());
-    let implicit_deletions: Vec<_> = ids
-        .filter(|id| named_app.is_none_or(|it| it.trim_matches('/') != id.trim_matches('/')))
-        .collect();
-    let n_implicit_deletions = implicit_deletions.len();
-    if n_implicit_deletions > 0 {
-        let cause = match named_app {
-            Some(_) => "the same deployment created",
-            // A file that defines a group of apps replaces the whole group, which deletes the apps that it omits.
-            None => "the group leaves out",
-        };
-        writeln!(
-            std::io::stderr(),
-            "deleting {n_implicit_deletions} app(s) that {cause}: {}",
-            abridged(implicit_deletions).join(", ")
-        )?;
-    }
+    let other_apps = ids_except(&deletions, named_app);
+    let deletes_other_app = named_app.is_some() && !other_apps.is_empty();
+    print_implicit_deletions(other_apps, named_app)?;
     for line in abridged(deletions.iter().flat_map(volume_effects).collect()) {
         writeln!(std::io::stderr(), "{line}")?;
     }
     let destroys = |plan: &ChangePlan| !plan.volumes.destroyed.is_empty();
     let destroys_data = deletions.iter().any(destroys);
-    let deletes_other_app = n_implicit_deletions > 0 && named_app.is_some();
     if destroys_data || deletes_other_app {
         confirmation.confirm("Continue?")?;
     } else if !deletions.is_empty()
@@ -69,6 +53,29 @@ pub(crate) async fn confirm(
             .confirm("These masters destroy the volumes of every app that is deleted. Continue?")?;
     }
     Ok(())
+}
+
+fn ids_except(deletions: &[ChangePlan], named_app: Option<&str>) -> Vec<String> {
+    let ids = deletions.iter().map(|it| it.id.clone());
+    ids.filter(|id| named_app.is_none_or(|it| it.trim_matches('/') != id.trim_matches('/')))
+        .collect()
+}
+
+fn print_implicit_deletions(apps: Vec<String>, named_app: Option<&str>) -> std::io::Result<()> {
+    if apps.is_empty() {
+        return Ok(());
+    }
+    let cause = match named_app {
+        Some(_) => "the same deployment created",
+        // A file that defines a group of apps replaces the whole group, which deletes the apps that it omits.
+        None => "the group leaves out",
+    };
+    let n_apps = apps.len();
+    let list = abridged(apps).join(", ");
+    writeln!(
+        std::io::stderr(),
+        "deleting {n_apps} app(s) that {cause}: {list}"
+    )
 }
 
 fn abridged(mut items: Vec<String>) -> Vec<String> {

@@ -108,12 +108,7 @@ impl ServiceDefinitions {
         for (id, document) in with_ids(&self.groups).chain(with_ids(&self.apps)) {
             let enclosing = groups.iter().find(|(group_id, group)| {
                 let is_itself = std::ptr::eq(document, *group);
-                if is_itself || !is_within(id, group_id) {
-                    return false;
-                }
-                let lists_members = group.has_any_key(&["apps", "groups"]);
-                let has_same_id = is_within(group_id, id);
-                lists_members || has_same_id
+                !is_itself && overlaps_group(id, group_id, group)
             });
             if let Some((group_id, group)) = enclosing {
                 bail!(
@@ -129,7 +124,7 @@ impl ServiceDefinitions {
     /// One request for each group, and one for all apps.
     pub(crate) fn into_requests(self) -> anyhow::Result<Vec<DeploymentRequest>> {
         let parts = self.into_parts()?.into_iter();
-        let requests = parts.map(|(path, body, source)| {
+        let requests = parts.map(|RequestParts { path, body, source }| {
             let mut request = DeploymentRequest::new(Method::PUT, path, body);
             // Otherwise the masters would keep the stored value of such a field after it was deleted from the file.
             request.set_omitted_non_marathon_fields_to_null();
@@ -139,29 +134,47 @@ impl ServiceDefinitions {
         Ok(requests.collect())
     }
 
-    /// Returns three things for each request: its URL path, its JSON body, and the documents that it came from, which
-    /// give the file and line for an error. A `DefinitionList` wraps pairs of such a body and its document.
-    fn into_parts(mut self) -> anyhow::Result<Vec<(String, Value, RequestSource)>> {
+    fn into_parts(mut self) -> anyhow::Result<Vec<RequestParts>> {
         let mut parts = Vec::new();
-        for (group, document) in self.groups.0 {
-            parts.push((
-                request_path("groups", &group, &document)?,
-                group,
-                RequestSource::One(document),
-            ));
+        for (body, document) in self.groups.0 {
+            parts.push(RequestParts::for_one("groups", body, document)?);
         }
         if self.has_list || self.apps.0.len() > 1 {
-            let (apps, source) = self.apps.into_array();
-            parts.push(("/v2/apps".to_owned(), apps, source));
-        } else if let Some((app, document)) = self.apps.0.pop() {
-            parts.push((
-                request_path("apps", &app, &document)?,
-                app,
-                RequestSource::One(document),
-            ));
+            let path = "/v2/apps".to_owned();
+            let (body, source) = self.apps.into_array();
+            parts.push(RequestParts { path, body, source });
+        } else if let Some((body, document)) = self.apps.0.pop() {
+            parts.push(RequestParts::for_one("apps", body, document)?);
         }
         Ok(parts)
     }
+}
+
+struct RequestParts {
+    path: String,
+    body: Value,
+    /// Gives the file and line for an error.
+    source: RequestSource,
+}
+
+impl RequestParts {
+    fn for_one(kind: &str, body: Value, document: Document) -> anyhow::Result<Self> {
+        Ok(Self {
+            path: request_path(kind, &body, &document)?,
+            body,
+            source: RequestSource::One(document),
+        })
+    }
+}
+
+/// `/shop` always overlaps the group `/shop`, and `/shop/web` does if that group lists its members.
+fn overlaps_group(id: &str, group_id: &str, group: &Document) -> bool {
+    if !is_within(id, group_id) {
+        return false;
+    }
+    let lists_members = group.has_any_key(&["apps", "groups"]);
+    let has_same_id = is_within(group_id, id);
+    lists_members || has_same_id
 }
 
 fn with_ids(list: &DefinitionList) -> impl Iterator<Item = (&str, &Document)> {
@@ -213,7 +226,7 @@ mod tests {
         let (services, warnings) = parse(text).unwrap();
         assert_eq!(warnings, []);
         let parts = services.into_parts().unwrap().into_iter();
-        parts.map(|(path, body, _)| (path, body)).collect()
+        parts.map(|it| (it.path, it.body)).collect()
     }
 
     fn request(path: &str, body: Value) -> (String, Value) {

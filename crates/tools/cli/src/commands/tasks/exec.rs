@@ -66,15 +66,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
     block_on_status(async {
         let client = flags.masters.client()?;
         let task = find_target(&client, &flags).await?;
-        let wants_terminal =
-            !flags.no_tty && io::stdin().is_terminal() && io::stdout().is_terminal();
-        let mode = if flags.no_stdin {
-            InputMode::Empty
-        } else if wants_terminal {
-            InputMode::Terminal
-        } else {
-            InputMode::Pipe
-        };
+        let mode = input_mode(&flags);
         // With a terminal, SIGHUP is handled too. Otherwise it would end this process with the terminal in raw mode.
         let mut hangups = (mode == InputMode::Terminal)
             .then(|| signal(SignalKind::hangup()))
@@ -87,26 +79,44 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
             flags.command,
             mode,
         );
-        // If the command ends first, its exit status is returned. The code after the `select!` handles signals only.
-        let (name, kind) = tokio::select! {
-            Some(()) = async { hangups.as_mut()?.recv().await } => ("SIGHUP", SignalKind::hangup()),
-            status = remote_command => {
-                if matches!(status, Ok(KILLED)) {
-                    writeln!(io::stderr(), "regency: the command was killed, as it is when its task ends or runs out of memory")?;
-                }
-                return Ok(status?.into());
-            }
+        tokio::select! {
+            Some(()) = async { hangups.as_mut()?.recv().await } => report_signal("SIGHUP", SignalKind::hangup()),
+            status = remote_command => report_exit(status?),
             signal = stop_signal() => match signal? {
-                StopSignal::Interrupt => ("SIGINT", SignalKind::interrupt()),
-                StopSignal::Terminate => ("SIGTERM", SignalKind::terminate()),
+                StopSignal::Interrupt => report_signal("SIGINT", SignalKind::interrupt()),
+                StopSignal::Terminate => report_signal("SIGTERM", SignalKind::terminate()),
             },
-        };
+        }
+    })
+}
+
+fn input_mode(flags: &Flags) -> InputMode {
+    let wants_terminal = !flags.no_tty && io::stdin().is_terminal() && io::stdout().is_terminal();
+    if flags.no_stdin {
+        InputMode::Empty
+    } else if wants_terminal {
+        InputMode::Terminal
+    } else {
+        InputMode::Pipe
+    }
+}
+
+fn report_exit(status: u8) -> anyhow::Result<ExitCode> {
+    if status == KILLED {
         writeln!(
             io::stderr(),
-            "regency: stopped by {name}; the command is killed"
+            "regency: the command was killed, as it is when its task ends or runs out of memory"
         )?;
-        Ok(u8::try_from(128 + kind.as_raw_value())?.into())
-    })
+    }
+    Ok(status.into())
+}
+
+fn report_signal(name: &str, kind: SignalKind) -> anyhow::Result<ExitCode> {
+    writeln!(
+        io::stderr(),
+        "regency: stopped by {name}; the command is killed"
+    )?;
+    Ok(u8::try_from(128 + kind.as_raw_value())?.into())
 }
 
 /// The task that the target names. For an app it is a running instance or, with `--member`, also a starting one.

@@ -140,39 +140,60 @@ async fn copy_input(
     mut resizes: Signal,
 ) -> anyhow::Result<Infallible> {
     loop {
-        let (data, window) = tokio::select! {
-            biased;
-            Some(()) = resizes.recv(), if request.window.is_some() => (None, Some(window_size()?)),
-            Some(piece) = input.recv() => (Some(piece.context("cannot read standard input")?), None),
-            else => break,
-        };
-        let body = json!(ExecInput {
+        let mut message = ExecInput {
             session: request.session.clone(),
-            data: data.map(|it| BASE64_STANDARD.encode(it)),
-            window
-        })
-        .to_string();
-        let post = || {
-            client.http().post(
-                master,
-                routes::EXEC_INPUT,
-                &JSON_HEADERS,
-                body.clone().into(),
-                INPUT_TIMEOUT,
-            )
+            data: None,
+            window: None,
         };
-        let response = retry_rate_limited(post)
-            .await
-            .context("cannot send input")?;
-        match response.status {
-            StatusCode::OK => {}
-            // The command has ended, and so will its output.
-            StatusCode::NOT_FOUND => break,
-            _ if error_message(&response.body).contains(STREAMS_CLOSED) => break,
-            _ => bail!("cannot send input: {}", error_message(&response.body)),
+        tokio::select! {
+            biased;
+            Some(()) = resizes.recv(), if request.window.is_some() => message.window = Some(window_size()?),
+            Some(piece) = input.recv() => {
+                let bytes = piece.context("cannot read standard input")?;
+                message.data = Some(BASE64_STANDARD.encode(bytes));
+            }
+            else => break,
+        }
+        match send_input(client, master, &message).await? {
+            InputOutcome::Accepted => {}
+            InputOutcome::CommandEnded => break,
         }
     }
+    // The session lasts until the output ends.
     std::future::pending().await
+}
+
+enum InputOutcome {
+    Accepted,
+    CommandEnded,
+}
+
+async fn send_input(
+    client: &OperatorClient,
+    master: &str,
+    message: &ExecInput,
+) -> anyhow::Result<InputOutcome> {
+    let body = json!(message).to_string();
+    let post = || {
+        client.http().post(
+            master,
+            routes::EXEC_INPUT,
+            &JSON_HEADERS,
+            body.clone().into(),
+            INPUT_TIMEOUT,
+        )
+    };
+    let response = retry_rate_limited(post)
+        .await
+        .context("cannot send input")?;
+    match response.status {
+        StatusCode::OK => Ok(InputOutcome::Accepted),
+        StatusCode::NOT_FOUND => Ok(InputOutcome::CommandEnded),
+        _ if error_message(&response.body).contains(STREAMS_CLOSED) => {
+            Ok(InputOutcome::CommandEnded)
+        }
+        _ => bail!("cannot send input: {}", error_message(&response.body)),
+    }
 }
 
 /// Completes when the leader that carries the session has been replaced.

@@ -22,52 +22,50 @@ impl TerminalFilter {
         let input = [&std::mem::take(&mut self.pending), piece].concat();
         let mut rest = &input[..];
         let mut output = Vec::with_capacity(input.len());
-        while let [first, after @ ..] = rest {
-            let n_taken = match (*first, after) {
-                (ESC, [b'[', sequence @ ..]) => {
-                    let is_parameter = |byte: &&u8| matches!(byte, b'0'..=b';');
-                    let n_parameter_bytes = sequence
-                        .iter()
-                        .take(COLOUR_BYTES_MAX)
-                        .take_while(is_parameter)
-                        .count();
-                    match sequence.get(n_parameter_bytes) {
-                        None => break,
-                        Some(b'm') => {
-                            // The three other bytes are `ESC`, `[` and `m`.
-                            let n_bytes = n_parameter_bytes + 3;
-                            output.extend(&rest[..n_bytes]);
-                            n_bytes
-                        }
-                        Some(_) => {
-                            push_escaped(ESC, &mut output);
-                            1
-                        }
-                    }
-                }
-                (ESC | C1_LEAD, []) => break,
-                (C1_LEAD, [control @ 0x80..=0x9f, ..]) => {
-                    push_escaped(*control, &mut output);
-                    2
-                }
-                (byte, _) if byte.is_ascii_control() && !b"\n\r\t".contains(&byte) => {
-                    push_escaped(byte, &mut output);
-                    1
-                }
-                _ => {
-                    output.push(*first);
-                    1
-                }
-            };
-            rest = &rest[n_taken..];
+        while let Some((token, after)) = split_token(rest) {
+            match token {
+                Token::Harmless(bytes) => output.extend(bytes),
+                Token::Control(code) => output.extend(format!("\\u{code:04x}").bytes()),
+            }
+            rest = after;
         }
         self.pending = rest.to_vec();
         output
     }
 }
 
-fn push_escaped(control: u8, output: &mut Vec<u8>) {
-    output.extend(format!("\\u{control:04x}").bytes());
+enum Token<'a> {
+    /// A byte of text, or a whole colour sequence.
+    Harmless(&'a [u8]),
+    Control(u8),
+}
+
+/// The first token, and the bytes after it. `None` if more input is needed.
+fn split_token(input: &[u8]) -> Option<(Token<'_>, &[u8])> {
+    match input {
+        [] | [ESC | C1_LEAD] => None,
+        [ESC, b'[', ..] => split_control_sequence(input),
+        [C1_LEAD, code @ 0x80..=0x9f, after @ ..] => Some((Token::Control(*code), after)),
+        [code, after @ ..] if code.is_ascii_control() && !b"\n\r\t".contains(code) => {
+            Some((Token::Control(*code), after))
+        }
+        [_, after @ ..] => Some((Token::Harmless(&input[..1]), after)),
+    }
+}
+
+/// As [`split_token`], for input that begins with `ESC [`.
+fn split_control_sequence(input: &[u8]) -> Option<(Token<'_>, &[u8])> {
+    const PREFIX_BYTES: usize = 2;
+    let n_parameter_bytes = input[PREFIX_BYTES..]
+        .iter()
+        .take(COLOUR_BYTES_MAX)
+        .take_while(|byte| matches!(byte, b'0'..=b';'))
+        .count();
+    let last = PREFIX_BYTES + n_parameter_bytes;
+    Some(match input.get(last)? {
+        b'm' => (Token::Harmless(&input[..=last]), &input[last + 1..]),
+        _ => (Token::Control(ESC), &input[1..]),
+    })
 }
 
 #[cfg(test)]

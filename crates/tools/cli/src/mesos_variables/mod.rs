@@ -4,15 +4,19 @@
 //! A variable that restricts access or resources is applied, or else prevents the start. Other variables that name a
 //! Regency flag are logged as ignored.
 
+mod unsupported;
+
 use std::ffi::OsString;
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
+use self::unsupported::UnsupportedSetting;
 use crate::input::trim_and_unquote;
 
 const PREFIX: &str = "MESOS_";
+const MASTER_AND_AGENT: &[&str] = &["master", "agent"];
 
 /// The variables that are applied, in lower case and without the prefix. Each sets the flag of the same name, if the
 /// command has one.
@@ -41,133 +45,6 @@ const ALIASES: [(&str, &str); 5] = [
     ("executor_secret_key", "jwt_secret_key"),
     ("http_credentials", "credentials"),
 ];
-
-/// A setting of Mesos that restricts something, and that Regency does not have.
-struct UnsupportedSetting {
-    name: &'static str,
-    /// The commands that have it in Mesos.
-    commands: &'static [&'static str],
-    /// The value with which it restricts nothing.
-    harmless_value: &'static str,
-    advice: &'static str,
-}
-
-impl UnsupportedSetting {
-    fn check_is_harmless(&self, variable: &str, value: &str) -> anyhow::Result<()> {
-        if value.is_empty() || spell_out_boolean(value) == self.harmless_value {
-            Ok(())
-        } else {
-            Err(anyhow!(
-                "{variable} is not supported: {}; then unset it",
-                self.advice
-            ))
-        }
-    }
-}
-
-const fn unsupported(
-    name: &'static str,
-    commands: &'static [&'static str],
-    harmless_value: &'static str,
-    advice: &'static str,
-) -> UnsupportedSetting {
-    UnsupportedSetting {
-        name,
-        commands,
-        harmless_value,
-        advice,
-    }
-}
-
-const MASTER: &[&str] = &["master"];
-const AGENT: &[&str] = &["agent"];
-const MASTER_AND_AGENT: &[&str] = &["master", "agent"];
-const NO_MODULES: &str =
-    "there are no modules; use --acls, --credentials, --tokens or client certificates";
-const UNSUPPORTED: [UnsupportedSetting; 18] = [
-    unsupported("roles", MASTER, "", "use the ACL register_frameworks"),
-    unsupported(
-        "whitelist",
-        MASTER,
-        "*",
-        "use --authenticate-agents and the ACL register_agents",
-    ),
-    unsupported(
-        "root_submissions",
-        MASTER,
-        "true",
-        "deny the user root in the ACL run_tasks",
-    ),
-    unsupported(
-        "no_root_submissions",
-        MASTER,
-        "false",
-        "deny the user root in the ACL run_tasks",
-    ),
-    unsupported("rate_limits", MASTER, "", "use --request-rate-max"),
-    unsupported("authorizers", MASTER, "local", NO_MODULES),
-    unsupported("authenticators", MASTER, "crammd5", NO_MODULES),
-    unsupported("authorizer", AGENT, "local", NO_MODULES),
-    unsupported("http_authenticators", MASTER_AND_AGENT, "basic", NO_MODULES),
-    unsupported("hooks", MASTER_AND_AGENT, "", NO_MODULES),
-    unsupported(
-        "firewall_rules",
-        MASTER_AND_AGENT,
-        "",
-        "use the --authenticate-http flags and ACLs",
-    ),
-    unsupported(
-        "bounding_capabilities",
-        AGENT,
-        "",
-        "--allowed-capabilities limits only other users than root",
-    ),
-    unsupported(
-        "effective_capabilities",
-        AGENT,
-        "",
-        "--allowed-capabilities limits only other users than root",
-    ),
-    unsupported(
-        "allowed_capabilities",
-        AGENT,
-        "",
-        "--allowed-capabilities limits only other users than root",
-    ),
-    unsupported(
-        "seccomp_config_dir",
-        AGENT,
-        "",
-        "there is no isolator linux/seccomp",
-    ),
-    unsupported(
-        "seccomp_profile_name",
-        AGENT,
-        "",
-        "there is no isolator linux/seccomp",
-    ),
-    unsupported(
-        "disallow_sharing_agent_pid_namespace",
-        AGENT,
-        "false",
-        "tasks may always share it",
-    ),
-    unsupported(
-        "disallow_sharing_agent_ipc_namespace",
-        AGENT,
-        "false",
-        "tasks may always share it",
-    ),
-];
-
-/// Mesos also takes 1 and 0 for true and false.
-fn spell_out_boolean(value: &str) -> &str {
-    match value {
-        "1" => "true",
-        "0" => "false",
-        other => other,
-    }
-}
 
 /// The flags derived from `MESOS_*` variables, and the names of the variables that were applied or ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -230,9 +107,7 @@ impl MesosVariables {
             .iter()
             .find(|(alias, _)| *alias == name)
             .map_or(&*name, |(_, own_name)| own_name);
-        let applies =
-            |it: &&UnsupportedSetting| it.name == name && it.commands.contains(&command.get_name());
-        if let Some(setting) = UNSUPPORTED.iter().find(applies) {
+        if let Some(setting) = UnsupportedSetting::find(command.get_name(), name) {
             return setting.check_is_harmless(variable, value);
         }
         let Some(flag) = command.get_arguments().find(|flag| flag.get_id() == name) else {
@@ -300,6 +175,15 @@ impl MesosVariables {
                 self.ignored.join(", ")
             );
         }
+    }
+}
+
+/// Mesos also takes 1 and 0 for true and false.
+fn spell_out_boolean(value: &str) -> &str {
+    match value {
+        "1" => "true",
+        "0" => "false",
+        other => other,
     }
 }
 
