@@ -63,21 +63,7 @@ impl Resolvers {
         let id = rand::random();
         let packet = with_id(packet, id);
         let response = match request.transport {
-            Transport::Udp => {
-                let any: IpAddr = if resolver.is_ipv4() {
-                    Ipv4Addr::UNSPECIFIED.into()
-                } else {
-                    Ipv6Addr::UNSPECIFIED.into()
-                };
-                let socket = UdpSocket::bind((any, 0)).await?;
-                socket.connect(resolver).await?;
-                socket.send(&packet).await?;
-                // The extra byte lets the caller see that a response is over the limit.
-                let mut response = vec![0; usize::from(self.flags.dns_udp_bytes_max) + 1];
-                let length = socket.recv(&mut response).await?;
-                response.truncate(length);
-                response
-            }
+            Transport::Udp => self.query_over_udp(resolver, &packet).await?,
             Transport::Tcp => {
                 let mut stream = TcpStream::connect(resolver).await?;
                 framing::write(&mut stream, &packet).await?;
@@ -91,6 +77,22 @@ impl Resolvers {
             }
             Some(_) => Ok(response),
         }
+    }
+
+    async fn query_over_udp(&self, resolver: SocketAddr, packet: &[u8]) -> io::Result<Vec<u8>> {
+        let any: IpAddr = if resolver.is_ipv4() {
+            Ipv4Addr::UNSPECIFIED.into()
+        } else {
+            Ipv6Addr::UNSPECIFIED.into()
+        };
+        let socket = UdpSocket::bind((any, 0)).await?;
+        socket.connect(resolver).await?;
+        socket.send(packet).await?;
+        // The extra byte lets the caller see that a response is over the limit.
+        let mut response = vec![0; usize::from(self.flags.dns_udp_bytes_max) + 1];
+        let length = socket.recv(&mut response).await?;
+        response.truncate(length);
+        Ok(response)
     }
 }
 
