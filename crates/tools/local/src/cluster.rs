@@ -178,41 +178,35 @@ impl Cluster {
         let log = self.dir.join(format!("{name}.log"));
         std::fs::create_dir_all(&dir)
             .with_context(|| format!("cannot create {}", dir.display()))?;
-        let http = self.ports.master_http(slot);
-        let raft = self.ports.master_raft(slot);
-        let agents = self.ports.master_agents(slot);
-        let mut argv = template.launch.argv.clone();
-        argv.retain(|arg| arg != "--bootstrap");
-        // Replace the prefix that enters the first master's network namespace. It is empty without namespaces.
-        let nsenter_prefix = self.netns.nsenter_prefix(slot);
-        argv.splice(0..nsenter_prefix.len(), nsenter_prefix);
+        let http_port = self.ports.master_http(slot);
+        let raft_port = self.ports.master_raft(slot);
+        let agent_port = self.ports.master_agents(slot);
         let host = self.netns.host(slot).to_owned();
         let peer = format!(
-            "{id}={host}:{}:{http}:{}",
-            raft_proxy.unwrap_or(raft),
-            agent_proxy.unwrap_or(agents)
+            "{id}={host}:{}:{http_port}:{}",
+            raft_proxy.unwrap_or(raft_port),
+            agent_proxy.unwrap_or(agent_port)
         );
+        let mut argv = self.argv_for_joining(template, slot);
         for (flag, value) in [
             ("--id", id.to_string()),
             ("--data-dir", dir.to_string_lossy().into_owned()),
             ("--ip", host.clone()),
-            ("--port", http.to_string()),
-            ("--raft-port", raft.to_string()),
-            ("--agent-port", agents.to_string()),
+            ("--port", http_port.to_string()),
+            ("--raft-port", raft_port.to_string()),
+            ("--agent-port", agent_port.to_string()),
             ("--external-log-file", log.to_string_lossy().into_owned()),
             ("--peers", peer),
         ] {
-            let flag_index = argv.iter().position(|arg| arg == flag);
-            let flag_index = flag_index.with_context(|| format!("a master without {flag}"))?;
-            argv[flag_index + 1] = value;
+            replace_flag_value(&mut argv, flag, value)?;
         }
         self.masters.push(Member {
             tls: false,
             kind: MemberKind::Master,
             id,
-            http: format!("{host}:{http}"),
-            grpc: Some(format!("{host}:{agents}")),
-            raft: Some(format!("{host}:{raft}")),
+            http: format!("{host}:{http_port}"),
+            grpc: Some(format!("{host}:{agent_port}")),
+            raft: Some(format!("{host}:{raft_port}")),
             zk: None,
             dns: None,
             dir,
@@ -220,6 +214,16 @@ impl Cluster {
             process: None,
         });
         self.masters.last_mut().context("just added")
+    }
+
+    /// The command line of `template`, for a master that joins the running cluster from the namespace of `slot`.
+    fn argv_for_joining(&self, template: &Member, slot: u16) -> Vec<String> {
+        let mut argv = template.launch.argv.clone();
+        argv.retain(|arg| arg != "--bootstrap");
+        // Replace the prefix that enters the first master's network namespace. It is empty without namespaces.
+        let nsenter_prefix = self.netns.nsenter_prefix(slot);
+        argv.splice(0..nsenter_prefix.len(), nsenter_prefix);
+        argv
     }
 
     /// Sets the program that a member runs from its next start on.
@@ -281,4 +285,11 @@ impl Cluster {
         anyhow::ensure!(survivors.is_empty(), "cannot kill processes {survivors:?}");
         Ok(())
     }
+}
+
+fn replace_flag_value(argv: &mut [String], flag: &str, value: String) -> anyhow::Result<()> {
+    let flag_index = argv.iter().position(|arg| arg == flag);
+    let flag_index = flag_index.with_context(|| format!("a master without {flag}"))?;
+    argv[flag_index + 1] = value;
+    Ok(())
 }
