@@ -75,37 +75,11 @@ impl SecurityFiles {
         id: u16,
         user_flags: &[String],
     ) -> anyhow::Result<Vec<String>> {
-        let file = |flag: &str, name: &str| format!("--{flag}={}", self.dir.join(name).display());
-        let mut flags = vec![
-            "--tls=require".to_owned(),
-            "--authenticate-http-readonly".to_owned(),
-            "--authenticate-http-readwrite".to_owned(),
-            file("credentials", "credentials.json"),
-            file("tokens", "tokens.json"),
-            file("acls", "acls.json"),
-        ];
-        let identity = match kind {
-            MemberKind::Master => {
-                flags.extend(
-                    ["--authenticate-http-frameworks", "--authenticate-agents"].map(str::to_owned),
-                );
-                Identity::Master(id.into())
-            }
-            MemberKind::Agent => {
-                let key = format!("agent-{id}.jwt");
-                self.write(&key, random_secret() + &random_secret())?;
-                flags.extend([
-                    "--authenticate-http-executors".to_owned(),
-                    file("jwt-secret-key", &key),
-                ]);
-                Identity::Agent(id.to_string())
-            }
-            MemberKind::Discovery => {
-                // The discovery is only a client, so it takes none of the server flags above. It gets an agent's
-                // certificate, which needs no ACL.
-                flags.clear();
-                Identity::Agent(kind.name().to_owned())
-            }
+        let (identity, mut flags) = match kind {
+            MemberKind::Master => (Identity::Master(id.into()), self.master_flags()),
+            MemberKind::Agent => (Identity::Agent(id.to_string()), self.agent_flags(id)?),
+            // The discovery is only a client. It gets an agent's certificate, which needs no ACL.
+            MemberKind::Discovery => (Identity::Agent(kind.name().to_owned()), Vec::new()),
         };
         let hosts = [HOST, "localhost"].map(str::to_owned);
         flags.extend(
@@ -115,6 +89,38 @@ impl SecurityFiles {
         );
         flags.retain(|flag| !has_flag(user_flags, flag));
         Ok(flags)
+    }
+
+    fn master_flags(&self) -> Vec<String> {
+        let mut flags = self.server_flags();
+        flags.push("--authenticate-http-frameworks".to_owned());
+        flags.push("--authenticate-agents".to_owned());
+        flags
+    }
+
+    /// Also writes the key with which the agent signs the tokens of executors.
+    fn agent_flags(&self, id: u16) -> anyhow::Result<Vec<String>> {
+        let key = format!("agent-{id}.jwt");
+        self.write(&key, random_secret() + &random_secret())?;
+        let mut flags = self.server_flags();
+        flags.push("--authenticate-http-executors".to_owned());
+        flags.push(self.file_flag("jwt-secret-key", &key));
+        Ok(flags)
+    }
+
+    fn server_flags(&self) -> Vec<String> {
+        vec![
+            "--tls=require".to_owned(),
+            "--authenticate-http-readonly".to_owned(),
+            "--authenticate-http-readwrite".to_owned(),
+            self.file_flag("credentials", "credentials.json"),
+            self.file_flag("tokens", "tokens.json"),
+            self.file_flag("acls", "acls.json"),
+        ]
+    }
+
+    fn file_flag(&self, flag: &str, name: &str) -> String {
+        format!("--{flag}={}", self.dir.join(name).display())
     }
 
     fn write(&self, name: &str, content: impl std::fmt::Display) -> anyhow::Result<()> {

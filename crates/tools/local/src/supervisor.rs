@@ -76,73 +76,17 @@ pub(crate) struct Supervisor {
     pub(crate) frozen_master: Option<u16>,
 }
 
-/// Waits until a leader serves with all agents.
-pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::Result<()> {
-    let addresses: Vec<String> = cluster
-        .masters
-        .iter()
-        .map(|master| master.http.clone())
-        .collect();
-    let n_agents = cluster.agents.len() as u64;
-    let started = Instant::now();
-    loop {
-        if let Some(exit) = cluster.next_exit()? {
-            anyhow::bail!(
-                "{} {} exited: {}; see {}\n{}",
-                exit.kind.name(),
-                exit.id,
-                exit.status,
-                exit.log.display(),
-                exit.last_lines
-            );
-        }
-        let statuses = poll_statuses(http, &addresses, started).await;
-        let mut statuses = statuses.iter().flatten();
-        if statuses.any(|status| status.leads() && status.agents_attached >= n_agents)
-            && is_discovery_listening(cluster, started).await
-        {
-            return Ok(());
-        }
-        if started.elapsed() >= READY_LIMIT {
-            // `.ci/gate/retry.py` recognizes a timeout of a test's set-up by this text.
-            anyhow::bail!(Timeout(format!(
-                "no leader with {n_agents} agents within {} s; see the logs next to {}",
-                READY_LIMIT.as_secs(),
-                cluster
-                    .masters
-                    .first()
-                    .map_or("", |master| master.dir.to_str().unwrap_or_default())
-            )));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Whether the discovery responds, if there is one. Any HTTP status counts, because the masters' flags may keep it from
-/// ever getting a list of endpoints.
-async fn is_discovery_listening(cluster: &Cluster, started: Instant) -> bool {
-    let Some(discovery) = &cluster.discovery else {
-        return true;
-    };
-    Http::default()
-        .get(&discovery.http, "/health", status_timeout(started))
-        .await
-        .is_ok()
-}
-
 impl Supervisor {
     /// Runs the cluster until the future is dropped.
     pub(crate) async fn run(&mut self, schedule: Option<FaultSchedule>) -> anyhow::Result<()> {
         let mut exits = interval(EXIT_POLL_INTERVAL);
         exits.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut next_fault =
-            schedule.map(|schedule| (Instant::now() + schedule.interval, schedule));
+        let mut next_fault = schedule.map(PlannedFault::first);
         loop {
             tokio::select! {
-                (due_at, schedule) = wait_until_due(next_fault) => {
-                    self.inject(schedule.fault).await?;
-                    let earliest = Instant::now() + FAULT_PAUSE_MIN;
-                    next_fault = Some(((due_at + schedule.interval).max(earliest), schedule));
+                planned = wait_until_due(next_fault) => {
+                    self.inject(planned.schedule.fault).await?;
+                    next_fault = Some(planned.following());
                 }
                 _ = exits.tick() => {
                     let exit = match self.unhandled_exits.pop_front() {
@@ -409,13 +353,92 @@ impl Supervisor {
     }
 }
 
+/// The next fault of a schedule.
+#[derive(Clone, Copy)]
+struct PlannedFault {
+    due_at: Instant,
+    schedule: FaultSchedule,
+}
+
+impl PlannedFault {
+    fn first(schedule: FaultSchedule) -> Self {
+        Self {
+            due_at: Instant::now() + schedule.interval,
+            schedule,
+        }
+    }
+
+    /// The fault after this one, from which the cluster has just recovered.
+    fn following(self) -> Self {
+        let earliest = Instant::now() + FAULT_PAUSE_MIN;
+        Self {
+            due_at: (self.due_at + self.schedule.interval).max(earliest),
+            ..self
+        }
+    }
+}
+
 /// Returns the next fault at its time; never if there is none.
-async fn wait_until_due(next: Option<(Instant, FaultSchedule)>) -> (Instant, FaultSchedule) {
-    let Some((due_at, schedule)) = next else {
+async fn wait_until_due(next: Option<PlannedFault>) -> PlannedFault {
+    let Some(planned) = next else {
         return std::future::pending().await;
     };
-    sleep_until(due_at).await;
-    (due_at, schedule)
+    sleep_until(planned.due_at).await;
+    planned
+}
+
+/// Waits until a leader serves with all agents.
+pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::Result<()> {
+    let addresses: Vec<String> = cluster
+        .masters
+        .iter()
+        .map(|master| master.http.clone())
+        .collect();
+    let n_agents = cluster.agents.len() as u64;
+    let started = Instant::now();
+    loop {
+        if let Some(exit) = cluster.next_exit()? {
+            anyhow::bail!(
+                "{} {} exited: {}; see {}\n{}",
+                exit.kind.name(),
+                exit.id,
+                exit.status,
+                exit.log.display(),
+                exit.last_lines
+            );
+        }
+        let statuses = poll_statuses(http, &addresses, started).await;
+        let mut statuses = statuses.iter().flatten();
+        if statuses.any(|status| status.leads() && status.agents_attached >= n_agents)
+            && is_discovery_listening(cluster, started).await
+        {
+            return Ok(());
+        }
+        if started.elapsed() >= READY_LIMIT {
+            // `.ci/gate/retry.py` recognizes a timeout of a test's set-up by this text.
+            anyhow::bail!(Timeout(format!(
+                "no leader with {n_agents} agents within {} s; see the logs next to {}",
+                READY_LIMIT.as_secs(),
+                cluster
+                    .masters
+                    .first()
+                    .map_or("", |master| master.dir.to_str().unwrap_or_default())
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Whether the discovery responds, if there is one. Any HTTP status counts, because the masters' flags may keep it from
+/// ever getting a list of endpoints.
+async fn is_discovery_listening(cluster: &Cluster, started: Instant) -> bool {
+    let Some(discovery) = &cluster.discovery else {
+        return true;
+    };
+    Http::default()
+        .get(&discovery.http, "/health", status_timeout(started))
+        .await
+        .is_ok()
 }
 
 /// Updates the statuses, and reports new leaders. Never returns.

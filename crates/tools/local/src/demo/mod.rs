@@ -374,25 +374,7 @@ impl Demo {
             } else {
                 framework.launch([offer], tasks, filters).await
             };
-            let mut accounts = lock(&accounts);
-            match answer {
-                Ok(()) => {
-                    for id in &ids {
-                        accounts.record_acceptance(id);
-                    }
-                    accounts.offer_counts_mut().carried_over += u64::from(held.carried_over);
-                }
-                // The call may have been committed, so its tasks stay open.
-                Err(CallError::Unanswered { sent: true, .. }) => {
-                    tracing::warn!("ACCEPT was never answered");
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "ACCEPT failed");
-                    for id in &ids {
-                        accounts.forget_unsent_launch(id);
-                    }
-                }
-            }
+            record_answer(&mut lock(&accounts), answer, &ids, held.carried_over);
         });
     }
 
@@ -409,6 +391,33 @@ impl Demo {
         .cpus(TASK_CPUS)
         .mem_mb(TASK_MEM_MB)
         .on(offer)
+    }
+}
+
+/// Records the result of the call that has used an offer for these tasks.
+fn record_answer(
+    accounts: &mut Accounts,
+    answer: Result<(), CallError>,
+    task_ids: &[String],
+    was_carried_over: bool,
+) {
+    match answer {
+        Ok(()) => {
+            for id in task_ids {
+                accounts.record_acceptance(id);
+            }
+            accounts.offer_counts_mut().carried_over += u64::from(was_carried_over);
+        }
+        // The call may have been committed, so its tasks stay open.
+        Err(CallError::Unanswered { sent: true, .. }) => {
+            tracing::warn!("ACCEPT was never answered");
+        }
+        Err(error) => {
+            tracing::warn!(%error, "ACCEPT failed");
+            for id in task_ids {
+                accounts.forget_unsent_launch(id);
+            }
+        }
     }
 }
 
