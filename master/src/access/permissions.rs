@@ -45,19 +45,7 @@ pub(crate) fn authorize_command(
             .try_for_each(|config| authorize_quota(&config.role)),
         Command::SetQuota(c) => authorize_quota(&c.role),
         Command::RemoveQuota(c) => authorize_quota(&c.role),
-        Command::UpdatePool(UpdatePool { before, after, .. }) => {
-            authorize_quota(&after.role)?;
-            if before.weight != after.weight {
-                caller.authorize(Action::UpdateWeights, Some(&after.role))?;
-            }
-            // A priority affects all other pools, so changing it needs the permission for all quotas.
-            let priority = |config: &RoleConfig| config.pool.unwrap_or_default().priority;
-            if priority(before) == priority(after) {
-                Ok(())
-            } else {
-                caller.authorize_all(Action::UpdateQuotas)
-            }
-        }
+        Command::UpdatePool(c) => authorize_pool_update(caller, c),
         Command::UpdateWeights(c) => authorize_each(
             caller,
             Action::UpdateWeights,
@@ -79,6 +67,21 @@ pub(crate) fn authorize_command(
             caller.authorize(Action::AdministerCluster, Some(operation::KILL_TASKS))
         }
         _ => caller.authorize_all(Action::AdministerCluster),
+    }
+}
+
+fn authorize_pool_update(caller: &Caller, update: &UpdatePool) -> Result<(), AccessDenied> {
+    let UpdatePool { before, after, .. } = update;
+    caller.authorize(Action::UpdateQuotas, Some(&after.role))?;
+    if before.weight != after.weight {
+        caller.authorize(Action::UpdateWeights, Some(&after.role))?;
+    }
+    // A priority affects all other pools, so changing it needs the permission for all quotas.
+    let priority = |config: &RoleConfig| config.pool.unwrap_or_default().priority;
+    if priority(before) == priority(after) {
+        Ok(())
+    } else {
+        caller.authorize_all(Action::UpdateQuotas)
     }
 }
 
@@ -249,6 +252,14 @@ pub(crate) fn authorize_task(
             .filter(|executor| executor.command.is_some());
         users.extend(custom_executors.map(|executor| executor_user(executor, default)));
     }
+    users.extend(users_of_checks(task));
+    users.sort_unstable();
+    users.dedup();
+    authorize_each(caller, Action::RunTasks, users.into_iter().map(Some))
+}
+
+/// The users that the commands of a task's health check and check name.
+fn users_of_checks(task: &TaskInfo) -> impl Iterator<Item = &str> {
     let health = task
         .health_check
         .as_ref()
@@ -257,10 +268,7 @@ pub(crate) fn authorize_task(
         .check
         .as_ref()
         .and_then(|check| Some(&check.command.as_ref()?.command));
-    users.extend([health, check].into_iter().filter_map(named_user));
-    users.sort_unstable();
-    users.dedup();
-    authorize_each(caller, Action::RunTasks, users.into_iter().map(Some))
+    [health, check].into_iter().filter_map(named_user)
 }
 
 /// The user that a task runs as.

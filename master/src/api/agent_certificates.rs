@@ -15,10 +15,25 @@ use super::workload::{RequestContext, WorkloadError, commit_audit_record};
 use crate::leader::Leader;
 use crate::tokens::{self, StoredToken};
 
-/// An agent's use of a join token, which the leader records in the audit log.
-struct TokenJoin {
-    leader: Arc<Leader>,
-    token: StoredToken,
+/// The verified credential of an agent.
+enum AgentCredential {
+    /// The leader records the use of a token in the audit log.
+    JoinToken {
+        leader: Arc<Leader>,
+        token: StoredToken,
+    },
+    Certificate {
+        name: String,
+    },
+}
+
+impl AgentCredential {
+    fn agent_name(&self) -> Option<String> {
+        match self {
+            Self::JoinToken { token, .. } => token.principal.clone(),
+            Self::Certificate { name } => Some(name.clone()),
+        }
+    }
 }
 
 /// Signs the certificate signing request (CSR) in the body.
@@ -27,9 +42,11 @@ pub(super) async fn issue(
 ) -> Result<Json<IssuedCertificate>, WorkloadError> {
     let CertificateRequest { csr, token } = request.typed_body()?;
     let cx = &request.cx;
-    let (name, token_join) = authenticate(&request, token).await?;
+    let credential = authenticate(&request, token).await?;
     let csr = SigningRequest::parse(&csr).map_err(|reason| Error::invalid("/csr", reason))?;
-    let name = name.unwrap_or_else(|| csr.derived_name());
+    let name = credential
+        .agent_name()
+        .unwrap_or_else(|| csr.derived_name());
     let hosts = csr.hosts.join(",");
     // The ACLs are checked for the name in the new certificate, because the agent will register under that name.
     cx.access
@@ -40,7 +57,7 @@ pub(super) async fn issue(
         .agent_ca_dir
         .clone()
         .ok_or_else(|| Error::Conflict("this master has no --agent-ca-dir".to_owned()))?;
-    if let Some(TokenJoin { leader, token }) = token_join {
+    if let AgentCredential::JoinToken { leader, token } = credential {
         commit_audit_record(
             &leader,
             Some(&name),
@@ -60,12 +77,11 @@ pub(super) async fn issue(
     }))
 }
 
-/// Checks the agent's join token, or else its certificate. Returns the agent's name, if that credential has one, and
-/// the use of the token, if the credential was a token.
+/// Checks the agent's join token, or else its certificate.
 async fn authenticate(
     request: &RequestContext,
     token: Option<String>,
-) -> Result<(Option<String>, Option<TokenJoin>), WorkloadError> {
+) -> Result<AgentCredential, WorkloadError> {
     let forbidden = |reason: &str| Error::Forbidden(reason.to_owned());
     let transport = request.head.extensions.get::<Transport>();
     match (transport, token) {
@@ -77,9 +93,11 @@ async fn authenticate(
             let token = token.ok_or_else(|| {
                 forbidden("the join token is unknown, expired or revoked; see 'regency token list'")
             })?;
-            Ok((token.principal.clone(), Some(TokenJoin { leader, token })))
+            Ok(AgentCredential::JoinToken { leader, token })
         }
-        (Some(Transport::Tls(Some(Identity::Agent(name)))), None) => Ok((Some(name.clone()), None)),
+        (Some(Transport::Tls(Some(Identity::Agent(name)))), None) => {
+            Ok(AgentCredential::Certificate { name: name.clone() })
+        }
         _ => {
             Err(forbidden("this needs TLS, and a join token or the certificate of an agent").into())
         }

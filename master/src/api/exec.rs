@@ -14,10 +14,12 @@ use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::StreamExt as _;
 use prost::Message as _;
-use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session};
+use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session, WindowSize};
 use regency_auth::{Action, Caller};
+use regency_state::State;
+use regency_state::model::Task;
 use regency_types::{TaskKey, TaskState};
-use regency_wire::v1::{TaskInfo, TaskStatus};
+use regency_wire::v1::{ContainerId, TaskInfo, TaskStatus};
 use regency_wire::{members, recordio};
 use regency_workload::{Error, Rights as _, RunAs};
 use serde_json::{Value, json};
@@ -67,17 +69,7 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
     let object = format!("{} {program:.200}", session.task);
     commit_audit_record(&leader, request.rights.principal(), "exec", object).await?;
 
-    let variables = Vec::from_iter(term.map(|term| json!({"name": "TERM", "value": term})));
-    let command_info = json!({
-        "shell": false,
-        "value": program,
-        "arguments": command,
-        "environment": {"variables": variables},
-    });
-    let mut fields = json!({"command": command_info});
-    if let Some(size) = window {
-        fields["container"] = json!({"type": "MESOS", "tty_info": {"window_size": size}});
-    }
+    let fields = launch_fields(program, &command, window, term);
     let output = target
         .send_to_agent(
             JSON,
@@ -102,6 +94,27 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
         Body::from_stream(output.into_data_stream().take_until(revocation)),
     )
         .into_response())
+}
+
+/// The fields of the agent call that launches a session. With a `window`, the command gets a terminal.
+fn launch_fields(
+    program: &str,
+    command: &[String],
+    window: Option<WindowSize>,
+    term: Option<String>,
+) -> Value {
+    let variables = Vec::from_iter(term.map(|term| json!({"name": "TERM", "value": term})));
+    let command_info = json!({
+        "shell": false,
+        "value": program,
+        "arguments": command,
+        "environment": {"variables": variables},
+    });
+    let mut fields = json!({"command": command_info});
+    if let Some(size) = window {
+        fields["container"] = json!({"type": "MESOS", "tty_info": {"window_size": size}});
+    }
+    fields
 }
 
 /// Passes standard input, a new terminal size, or both to the command of a session.
@@ -184,25 +197,9 @@ impl<'a> SessionContainer<'a> {
     fn find(request: &'a RequestContext, session: &Session) -> Result<Self, WorkloadError> {
         check_session_id(&session.id)?;
         let state = &request.cx.consensus.state().get().state.clone();
-        let key = match (session.framework.parse(), session.task.parse()) {
-            (Ok(framework), Ok(task)) => Some(TaskKey { framework, task }),
-            _ => None,
-        };
-        let task = key
-            .and_then(|key| state.task(&key))
-            .map(|task| (task, run_as(state, task)));
-        // A task that the caller may not see is reported as unknown.
-        let (task, run_as) = task
-            .filter(|(_, run_as)| request.rights.may_view(Some(run_as)))
+        let (task, run_as) = visible_task(state, &request.rights, session)
             .ok_or_else(|| Error::unknown("Running task", &session.task))?;
         authorize(request.caller(), &run_as)?;
-        let task_container = TaskStatus::decode(task.status.clone())
-            .ok()
-            .and_then(|status| status.container_status?.container_id);
-        // A task is STARTING while its init steps run, so a member may already have a container.
-        let member_may_run = session.member.is_some() && task.state == TaskState::Starting;
-        let has_container =
-            member_may_run || matches!(task.state, TaskState::Running | TaskState::Killing);
         let not_running = || {
             Error::Conflict(format!(
                 "task {} has no running container; it is {}",
@@ -210,10 +207,7 @@ impl<'a> SessionContainer<'a> {
                 task.state.name()
             ))
         };
-        if !has_container {
-            return Err(not_running().into());
-        }
-        let task_container = task_container.ok_or_else(not_running)?;
+        let task_container = running_container(task, session).ok_or_else(not_running)?;
         let agent = state.agent(&task.agent).ok_or_else(not_running)?;
         let mut parent = json!(task_container);
         if let Some(name) = &session.member {
@@ -275,6 +269,32 @@ impl<'a> SessionContainer<'a> {
             _ => Err(bad_gateway(read_text(body).await?)),
         }
     }
+}
+
+/// The task of a session with its identity; `None` if it is unknown, or the caller may not see it.
+fn visible_task<'a>(
+    state: &'a State,
+    rights: &WorkloadRights,
+    session: &Session,
+) -> Option<(&'a Task, RunAs)> {
+    let key = TaskKey {
+        framework: session.framework.parse().ok()?,
+        task: session.task.parse().ok()?,
+    };
+    let task: &Task = state.task(&key)?;
+    let identity = run_as(state, task);
+    rights.may_view(Some(&identity)).then_some((task, identity))
+}
+
+/// The task's container, if the task is in a state in which the session can enter it.
+fn running_container(task: &Task, session: &Session) -> Option<ContainerId> {
+    // A task is STARTING while its init steps run, so a member may already have a container.
+    let member_may_run = session.member.is_some() && task.state == TaskState::Starting;
+    if !member_may_run && !matches!(task.state, TaskState::Running | TaskState::Killing) {
+        return None;
+    }
+    let status = TaskStatus::decode(task.status.clone()).ok()?;
+    status.container_status?.container_id
 }
 
 fn check_session_id(id: &str) -> Result<(), Error> {

@@ -129,13 +129,11 @@ async fn calls_of_frameworks_are_answered_as_by_mesos_but_for_the_listed_differe
     let mut deviations = Vec::new();
     let mut n_cases = 0;
     let mut master = TestMaster::start().await;
-    for (case, expected) in captured_exchanges("errors-of-frameworks") {
-        deviations.extend(compare(&master, &case, &expected).await);
-        n_cases += 1;
-    }
-    for (case, expected) in captured_exchanges("subscribe-errors") {
-        deviations.extend(compare(&master, &case, &expected).await);
-        n_cases += 1;
+    for situation in ["errors-of-frameworks", "subscribe-errors"] {
+        for (case, expected) in captured_exchanges(situation) {
+            deviations.extend(compare(&master, &case, &expected).await);
+            n_cases += 1;
+        }
     }
     for (case, expected) in captured_exchanges("session") {
         let name = case.rsplit('/').next().unwrap_or_default();
@@ -147,22 +145,9 @@ async fn calls_of_frameworks_are_answered_as_by_mesos_but_for_the_listed_differe
         deviations.extend(compare(&master, &case, &expected).await);
         n_cases += 1;
     }
-    // The events are collected over the whole life of a framework, on a fresh master.
     let mut master = TestMaster::start().await;
-    master.run_lifecycle().await;
-    let mut paths_by_type = BTreeMap::new();
-    collect_event_paths(&mut master, &mut paths_by_type, |event| {
-        // A FAILURE without an executor reports the loss of the agent.
-        event["type"] == "FAILURE" && event["failure"]["executor_id"].is_null()
-    })
-    .await;
-    master.fail_over().await;
-    collect_event_paths(&mut master, &mut paths_by_type, |event| {
-        event["type"] == "ERROR"
-    })
-    .await;
     for (folder, stream_paths) in [
-        ("framework-stream", paths_by_type),
+        ("framework-stream", lifecycle_events(&mut master).await),
         ("framework-stream-older", legacy_framework_events().await),
     ] {
         for (case, expected) in captured_exchanges(folder) {
@@ -171,6 +156,20 @@ async fn calls_of_frameworks_are_answered_as_by_mesos_but_for_the_listed_differe
         }
     }
     judge(SCHEDULER_DIFFERENCES, &deviations, n_cases, FRAMEWORKS);
+}
+
+/// The events sent over the whole life of the framework of a fresh master.
+async fn lifecycle_events(master: &mut TestMaster) -> BTreeMap<String, Paths> {
+    master.run_lifecycle().await;
+    let mut paths_by_type = BTreeMap::new();
+    collect_event_paths(master, &mut paths_by_type, |event| {
+        // A FAILURE without an executor reports the loss of the agent.
+        event["type"] == "FAILURE" && event["failure"]["executor_id"].is_null()
+    })
+    .await;
+    master.fail_over().await;
+    collect_event_paths(master, &mut paths_by_type, |event| event["type"] == "ERROR").await;
+    paths_by_type
 }
 
 /// The events sent to a framework with one role and no capabilities.

@@ -25,7 +25,7 @@ use regency_api::members::{
 };
 use regency_auth::{Action, Caller, operation};
 use regency_raft_store::members::decide::{MemberHealth, MembershipChange};
-use regency_raft_store::{MemberError, Members, PeerSpec};
+use regency_raft_store::{MemberError, MemberView, Members, PeerSpec};
 use regency_types::NodeId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -57,15 +57,7 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
     let brief_overload = overload.filter(|overload| !overload.is_lasting());
     notes.extend(brief_overload.map(|overload| overload.to_string()));
     notes.extend(stretched_timing_note(&cx));
-    let own_node = cx.consensus.node();
-    // Unhealthy members are not probed, because they are among the problems already.
-    let mut others = Vec::new();
-    for (member, member_health) in members.members.iter().zip(&health.members) {
-        let is_healthy = member_health.reason.is_none();
-        if is_healthy && member.node != own_node {
-            others.push((member.node.0, member.http.clone()));
-        }
-    }
+    let others = members_to_probe(&cx, &members, &health.members);
     for probe in readiness::probe_all(&cx, &others).await {
         match probe {
             Readiness::Ready => {}
@@ -89,6 +81,23 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
         counts: cluster_counts(&cx),
         membership: to_membership(&cx, members, &health.members),
     })
+}
+
+/// The id and HTTP address of each other healthy member. The unhealthy ones are among the problems already.
+fn members_to_probe(
+    cx: &MasterContext,
+    members: &Members,
+    health: &[MemberHealth],
+) -> Vec<(u64, String)> {
+    let own_node = cx.consensus.node();
+    let mut others = Vec::new();
+    for (member, member_health) in members.members.iter().zip(health) {
+        let is_healthy = member_health.reason.is_none();
+        if is_healthy && member.node != own_node {
+            others.push((member.node.0, member.http.clone()));
+        }
+    }
+    others
 }
 
 /// A note on Raft timeouts that are *stretched*: longer than configured, because the masters have seen delays.
@@ -344,7 +353,6 @@ fn current_membership(cx: &MasterContext) -> Membership {
 fn to_membership(cx: &MasterContext, members: Members, health: &[MemberHealth]) -> Membership {
     let leadership = cx.consensus.leadership().borrow().clone();
     let leader = leadership.leader.map(|leader| leader.node);
-    let ms = |d: std::time::Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     Membership {
         cluster_id: cx.consensus.cluster_id().map(|id| id.to_string()),
         node_id: cx.consensus.node().0,
@@ -357,36 +365,47 @@ fn to_membership(cx: &MasterContext, members: Members, health: &[MemberHealth]) 
             .members
             .into_iter()
             .zip(health)
-            .map(|(member, health)| (cx.consensus.build_version(member.node), member, health))
-            .map(|(build, member, health)| Member {
-                id: member.node.0,
-                incarnation: member.incarnation.to_string(),
-                hostname: member.hostname,
-                raft: member.raft,
-                http: member.http,
-                agent: member.agent,
-                voter: member.voter,
-                leader: leader == Some(member.node),
-                alive: member.alive,
-                lag_entries: member.lag_entries,
-                last_contact_ms: member.last_contact.map(ms),
-                promote: member.promote && !member.voter,
-                healthy: members.leads.then_some(health.reason.is_none()),
-                reason: health
-                    .reason
-                    .filter(|_| members.leads)
-                    .map(|reason| reason.to_string()),
-                lasting_ms: health.time_in_state.map(ms).filter(|_| members.leads),
-                disk: cx.consensus.disk_space(member.node).map(disk_space),
-                feature_level_max: build.as_ref().map(|build| build.feature_level_max),
-                version: build.map(|build| build.version),
-                snapshot_sending: cx
-                    .consensus
-                    .snapshot_sending(member.node)
-                    .map(snapshot_transfer),
-            })
+            .map(|(member, health)| to_member(cx, member, health, leader, members.leads))
             .collect(),
         former_ids: members.former.iter().map(|node| node.0).collect(),
+    }
+}
+
+fn to_member(
+    cx: &MasterContext,
+    member: MemberView,
+    health: &MemberHealth,
+    leader: Option<NodeId>,
+    reports_health: bool,
+) -> Member {
+    let ms = |d: std::time::Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
+    let build = cx.consensus.build_version(member.node);
+    Member {
+        id: member.node.0,
+        incarnation: member.incarnation.to_string(),
+        hostname: member.hostname,
+        raft: member.raft,
+        http: member.http,
+        agent: member.agent,
+        voter: member.voter,
+        leader: leader == Some(member.node),
+        alive: member.alive,
+        lag_entries: member.lag_entries,
+        last_contact_ms: member.last_contact.map(ms),
+        promote: member.promote && !member.voter,
+        healthy: reports_health.then_some(health.reason.is_none()),
+        reason: health
+            .reason
+            .filter(|_| reports_health)
+            .map(|reason| reason.to_string()),
+        lasting_ms: health.time_in_state.map(ms).filter(|_| reports_health),
+        disk: cx.consensus.disk_space(member.node).map(disk_space),
+        feature_level_max: build.as_ref().map(|build| build.feature_level_max),
+        version: build.map(|build| build.version),
+        snapshot_sending: cx
+            .consensus
+            .snapshot_sending(member.node)
+            .map(snapshot_transfer),
     }
 }
 

@@ -17,8 +17,10 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse as _;
 use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Incoming;
 use regency_auth::Caller;
 use regency_types::AgentId;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::responses::text;
 use super::workload::RequestContext;
@@ -100,24 +102,34 @@ async fn request_from_agent(
         }
         let access = sandbox::authorize(&caller, &applied.state, &agent.id, path)
             .map_err(|denied| denied.into_response())?;
-        if let PathAccess::UnknownUsers {
-            framework,
-            executor,
-        } = access
-        {
-            // The masters do not know who owns this sandbox, so the agent is asked. With several paths the owners are
-            // left unknown, so that one request costs the agent at most one search. The caller then needs the right to
-            // read the sandboxes of every user.
-            let users = match paths.len() {
-                1 => client.sandbox_owners(framework, executor).await?,
-                _ => BTreeSet::new(),
-            };
-            sandbox::authorize_users(&caller, &users).map_err(|denied| denied.into_response())?;
-        }
+        authorize_unknown_owners(client, access, paths.len()).await?;
     }
     let query = head.uri.query().unwrap_or_default();
     let path = format!("/files/{route}?{query}");
     forward(client, &path, head).await
+}
+
+/// If the masters do not know who owns a sandbox, gets its owners from the agent, and authorizes the caller for them.
+async fn authorize_unknown_owners(
+    client: AgentFileClient<'_>,
+    access: PathAccess<'_>,
+    n_paths: usize,
+) -> Result<(), Box<Response<Body>>> {
+    let PathAccess::UnknownUsers {
+        framework,
+        executor,
+    } = access
+    else {
+        return Ok(());
+    };
+    // With several paths the owners are left unknown, so that one request costs the agent at most one search. The
+    // caller then needs the right to read the sandboxes of every user.
+    let users = match n_paths {
+        1 => client.sandbox_owners(framework, executor).await?,
+        _ => BTreeSet::new(),
+    };
+    sandbox::authorize_users(client.caller, &users).map_err(|denied| denied.into_response())?;
+    Ok(())
 }
 
 /// Sends an authorized request to the agent, within the limits of this master.
@@ -138,13 +150,7 @@ async fn forward(
                    progress; try again later, or ask the agent itself";
         return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, message.to_owned()));
     };
-    // Headers meant for this master are not forwarded to the agent.
-    let forwarded_names = [header::RANGE, header::ACCEPT_ENCODING];
-    let headers = forwarded_names.into_iter().filter_map(|name| {
-        let value = head.headers.get(&name)?.clone();
-        Some((name, value))
-    });
-    head.headers = headers.collect::<HeaderMap>();
+    head.headers = headers_for_agent(&head.headers);
     caller.set_forwarded_principal(&mut head.headers);
     let http = cx.http.for_agents();
     let answer = http.forward(address, path, head, Bytes::new(), AGENT_TIMEOUT);
@@ -164,16 +170,30 @@ async fn forward(
     }
     let (mut head, body) = answer.into_parts();
     head.headers = safe_headers(&head.headers);
-    // The permit is released when the client has read the whole body, or disconnects.
-    let chunks = (Limited::new(body, bytes_max), permit);
-    let chunks = futures::stream::try_unfold(chunks, |(mut body, permit)| async move {
+    let body = stream_with_permit(Limited::new(body, bytes_max), permit);
+    Ok(Response::from_parts(head, body))
+}
+
+/// The client's headers without those that are meant for this master.
+fn headers_for_agent(client_headers: &HeaderMap) -> HeaderMap {
+    let forwarded_names = [header::RANGE, header::ACCEPT_ENCODING];
+    let headers = forwarded_names.into_iter().filter_map(|name| {
+        let value = client_headers.get(&name)?.clone();
+        Some((name, value))
+    });
+    headers.collect()
+}
+
+/// Streams an agent's response. The permit is released when the client has read all of it, or disconnects.
+fn stream_with_permit(body: Limited<Incoming>, permit: OwnedSemaphorePermit) -> Body {
+    let chunks = futures::stream::try_unfold((body, permit), |(mut body, permit)| async move {
         let Some(frame) = tokio::time::timeout(AGENT_TIMEOUT, body.frame()).await? else {
             return Ok::<_, BoxError>(None);
         };
         let data = frame?.into_data().unwrap_or_default();
         Ok(Some((data, (body, permit))))
     });
-    Ok(Response::from_parts(head, Body::from_stream(chunks)))
+    Body::from_stream(chunks)
 }
 
 /// Turns an agent's redirect or demand for authentication into a 502.

@@ -21,6 +21,7 @@ use crate::context::MasterContext;
 use crate::leader::Leader;
 use crate::problems;
 use crate::workload::WorkloadRights;
+use crate::write_queue::PlanBase;
 
 /// Lists this cluster and its peers. The peers are described from their last polls, so that none delays the response.
 pub(super) async fn list(request: RequestContext) -> Result<Json<ClusterList>, WorkloadError> {
@@ -118,43 +119,52 @@ pub(super) async fn exchange_runs(
     let message: PeerRequest = serde_json::from_slice(&request.body).map_err(|error| {
         Error::Parameter(format!("this release cannot read the request: {error}"))
     })?;
-    // The closure plans the write from the state `base`, and returns it together with the response for the peer.
     let outcome = request.write(Store::Jobs, move |context, base| {
-        let catalog = base.jobs();
-        let is_authenticated = context.caller().principal().is_some();
-        let principal_of = |submitter: Option<&str>| {
-            is_authenticated.then(|| peer::principal(&calling_peer, submitter))
-        };
-        let master = &context.cx;
-        let idempotency_key = None;
-        // Without a caller, the reader has no access to sandboxes.
-        let sandbox_caller = None;
-        // `job_context` is needed to plan changes of runs, and `reader` to describe runs in the reports.
-        let (result, writes) = context.with_job_context(base, idempotency_key, |job_context| {
-            master
-                .jobs
-                .with_reader(&context.rights, sandbox_caller, |reader| {
-                    // The runs are guests in this cluster. Their own home is the peer to which they were submitted.
-                    let host = GuestHost {
-                        home: &calling_peer,
-                        principal_of: &principal_of,
-                        guests_max: master.clusters.flags.peer_runs_max.into(),
-                        cx: job_context,
-                        reader,
-                    };
-                    host.answer(&catalog, &message)
-                })
-        })?;
-        // The peer numbers each run that it places, so a repeated request is harmless, and needs no stored receipt to
-        // detect it. Each run records its submitter, so the write needs no audit record.
-        Ok(WritePlan {
-            change: writes.into(),
-            audit: None,
-            stores_result_for_retry: false,
-            result,
-        })
+        plan_exchange(context, base, &calling_peer, &message)
     });
     let response = outcome.await?.result;
     request.cx.jobs.changed.notify_one();
     Ok(Json(response))
+}
+
+/// Plans the writes for a peer's request from the state `base`, together with the response.
+fn plan_exchange(
+    context: &RequestContext,
+    base: &mut PlanBase,
+    calling_peer: &str,
+    message: &PeerRequest,
+) -> Result<WritePlan<PeerResponse>, Error> {
+    let catalog = base.jobs();
+    let is_authenticated = context.caller().principal().is_some();
+    let principal_of = |submitter: Option<&str>| {
+        is_authenticated.then(|| peer::principal(calling_peer, submitter))
+    };
+    let master = &context.cx;
+    let idempotency_key = None;
+    // Without a caller, the reader has no access to sandboxes.
+    let sandbox_caller = None;
+    // `job_context` is needed to plan changes of runs, and `reader` to describe runs in the reports.
+    let (result, writes) = context.with_job_context(base, idempotency_key, |job_context| {
+        master
+            .jobs
+            .with_reader(&context.rights, sandbox_caller, |reader| {
+                // The runs are guests in this cluster. Their own home is the peer to which they were submitted.
+                let host = GuestHost {
+                    home: calling_peer,
+                    principal_of: &principal_of,
+                    guests_max: master.clusters.flags.peer_runs_max.into(),
+                    cx: job_context,
+                    reader,
+                };
+                host.answer(&catalog, message)
+            })
+    })?;
+    // The peer numbers each run that it places, so a repeated request is harmless, and needs no stored receipt to
+    // detect it. Each run records its submitter, so the write needs no audit record.
+    Ok(WritePlan {
+        change: writes.into(),
+        audit: None,
+        stores_result_for_retry: false,
+        result,
+    })
 }

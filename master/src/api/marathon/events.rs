@@ -32,14 +32,7 @@ struct Subscriber {
 }
 
 pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, WorkloadError> {
-    let last_position = context
-        .header("last-event-id")
-        .filter(|text| !text.is_empty())
-        .map(|text| {
-            text.parse::<EventPosition>()
-                .map_err(|error| Error::Parameter(format!("Last-Event-ID is '{text}': {error}")))
-        });
-    let last_position = last_position.transpose()?;
+    let last_position = last_event_id(&context)?;
     let permit = context
         .cx
         .services
@@ -67,11 +60,7 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
     );
     match last_position {
         // A new client may be a load balancer, which must stop using the instances that are being killed.
-        None => first_frames.extend(
-            events::being_killed(&catalog)
-                .iter()
-                .map(|event| subscriber.frame_if_wanted(event, None)),
-        ),
+        None => first_frames += &subscriber.frames_without_ids(&events::being_killed(&catalog)),
         // A position beyond the log is from before the cluster was restored.
         Some(last_position) if last_position.index > commit_index => {
             first_frames += &subscriber.skip_gap()
@@ -90,6 +79,18 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
         (CACHE_CONTROL, "no-cache"),
     ];
     Ok((headers, Body::from_stream(frames)).into_response())
+}
+
+/// The position after which the client wants to resume.
+fn last_event_id(context: &RequestContext) -> Result<Option<EventPosition>, Error> {
+    let last_position = context
+        .header("last-event-id")
+        .filter(|text| !text.is_empty())
+        .map(|text| {
+            text.parse::<EventPosition>()
+                .map_err(|error| Error::Parameter(format!("Last-Event-ID is '{text}': {error}")))
+        });
+    last_position.transpose()
 }
 
 impl Subscriber {
@@ -127,7 +128,11 @@ impl Subscriber {
         ::metrics::counter!(services::EVENT_GAPS).increment(1);
         let (index, catalog) = self.context.cx.services.feed.newest();
         self.position = EventPosition::after_entry(index);
-        events::newest_of_each_app(&catalog)
+        self.frames_without_ids(&events::newest_of_each_app(&catalog))
+    }
+
+    fn frames_without_ids(&self, events: &[StreamEvent]) -> String {
+        events
             .iter()
             .map(|event| self.frame_if_wanted(event, None))
             .collect()

@@ -62,38 +62,9 @@ fn build_response(
     } = context;
     let embed = Embed::from_parameters(parameters.all("embed"), cx.clock.wall());
     let body = match request {
-        ReadRequest::Apps(group) => {
-            // The response to `/v2/apps/GROUP/*` has its apps under the key `*`.
-            let key = if group.is_some() { "*" } else { "apps" };
-            let labels = parameters.text("label").unwrap_or_default().parse()?;
-            let filter = Filter {
-                group,
-                id: parameters.text("id"),
-                cmd: parameters.text("cmd"),
-                labels,
-            };
-            let apps = view::app::list(catalog, rights, &filter, embed);
-            return Ok(reply::json(
-                StatusCode::OK,
-                format_args!("{{\"{key}\":{apps}}}"),
-            ));
-        }
+        ReadRequest::Apps(group) => return apps_response(context, catalog, group, embed),
         ReadRequest::App(id) => {
-            let (service, definition) = catalog.app(&id, rights)?;
-            // A single app always comes with its tasks and last failure, whatever `embed` says.
-            let mut app = view::app::status(
-                catalog,
-                service,
-                definition,
-                Embed {
-                    tasks: true,
-                    last_failure: true,
-                    ..embed
-                },
-            );
-            if let Some(condition) = app.get_mut("condition") {
-                condition["warnings"] = catalog.warnings(definition, rights).into();
-            }
+            let app = app_status(context, catalog, &id, embed)?;
             json!({"app": app})
         }
         ReadRequest::AppVersions(id) => {
@@ -124,6 +95,54 @@ fn build_response(
         ReadRequest::Leader => json!({"leader": leader_address(context)}),
     };
     Ok(reply::json(StatusCode::OK, body))
+}
+
+fn apps_response(
+    context: &RequestContext,
+    catalog: &Catalog,
+    group: Option<PathId>,
+    embed: Embed,
+) -> Result<Response, Error> {
+    let parameters = &context.parameters;
+    // The response to `/v2/apps/GROUP/*` has its apps under the key `*`.
+    let key = if group.is_some() { "*" } else { "apps" };
+    let labels = parameters.text("label").unwrap_or_default().parse()?;
+    let filter = Filter {
+        group,
+        id: parameters.text("id"),
+        cmd: parameters.text("cmd"),
+        labels,
+    };
+    let apps = view::app::list(catalog, &context.rights, &filter, embed);
+    Ok(reply::json(
+        StatusCode::OK,
+        format_args!("{{\"{key}\":{apps}}}"),
+    ))
+}
+
+fn app_status(
+    context: &RequestContext,
+    catalog: &Catalog,
+    id: &PathId,
+    embed: Embed,
+) -> Result<Value, Error> {
+    let rights = &context.rights;
+    let (service, definition) = catalog.app(id, rights)?;
+    // A single app always comes with its tasks and last failure, whatever `embed` says.
+    let mut app = view::app::status(
+        catalog,
+        service,
+        definition,
+        Embed {
+            tasks: true,
+            last_failure: true,
+            ..embed
+        },
+    );
+    if let Some(condition) = app.get_mut("condition") {
+        condition["warnings"] = catalog.warnings(definition, rights).into();
+    }
+    Ok(app)
 }
 
 /// Responds with the group `id`. If there is no such group and `id` is `GROUP/apps`, lists the apps of GROUP (`ListApps`

@@ -92,6 +92,34 @@ fn describe_api(schemas: &mut Schemas) -> OpenApi {
 }
 
 fn describe_route(route: &Route, tag: &str, schemas: &mut Schemas) -> Operation {
+    let mut operation = Operation::builder()
+        .operation_id(Some(&route.id))
+        .summary(Some(route.summary))
+        .tag(tag)
+        .parameters(Some(describe_parameters(route, schemas)));
+    for status in ["4XX", "502", "503"] {
+        operation = operation.response(status, Ref::from_response_name("Error"));
+    }
+    for status in route.responses.iter().map(|response| response.status) {
+        let types = route
+            .responses
+            .iter()
+            .filter(|response| response.status == status);
+        operation = operation.response(status.to_string(), describe_responses(types, schemas));
+    }
+    let body = route.body.map(|schema| {
+        let mut content = Content::new(Some(to_openapi_schema(schema(&mut schemas.inputs))));
+        content.example.clone_from(&route.example);
+        RequestBody::builder()
+            .required(Some(Required::True))
+            .content(JSON, content)
+            .build()
+    });
+    operation.request_body(body).build()
+}
+
+/// The parameters in the path of a route, and then those in its query.
+fn describe_parameters(route: &Route, schemas: &mut Schemas) -> Vec<Parameter> {
     let names = route
         .segments
         .iter()
@@ -114,30 +142,8 @@ fn describe_route(route: &Route, tag: &str, schemas: &mut Schemas) -> Operation 
             .description(Some(parameter.description))
             .schema(Some(schema))
     });
-    let mut operation = Operation::builder()
-        .operation_id(Some(&route.id))
-        .summary(Some(route.summary))
-        .tag(tag)
-        .parameters(Some(in_path.chain(in_query)));
-    for status in ["4XX", "502", "503"] {
-        operation = operation.response(status, Ref::from_response_name("Error"));
-    }
-    for status in route.responses.iter().map(|response| response.status) {
-        let types = route
-            .responses
-            .iter()
-            .filter(|response| response.status == status);
-        operation = operation.response(status.to_string(), describe_responses(types, schemas));
-    }
-    let body = route.body.map(|schema| {
-        let mut content = Content::new(Some(to_openapi_schema(schema(&mut schemas.inputs))));
-        content.example.clone_from(&route.example);
-        RequestBody::builder()
-            .required(Some(Required::True))
-            .content(JSON, content)
-            .build()
-    });
-    operation.request_body(body).build()
+    let builders = in_path.chain(in_query);
+    builders.map(|builder| builder.build()).collect()
 }
 
 /// Describes the responses that have one status. Several schemas of one media type become an `anyOf`.

@@ -91,17 +91,17 @@ async fn read<C: OperatorContext>(
     let callback = JsonpCallback::from_parameters(&parameters)?;
     // All but the listings describe the process and do not wait for the state: monitoring must see a master that is not
     // ready.
-    let listing = match endpoint {
+    match endpoint {
         Endpoint::Version => {
             let owned = cx.view();
             let response = callback.respond_with(&legacy::version(&owned.view()));
-            return Ok(with_index_and_age(response, &owned));
+            Ok(with_index_and_age(response, &owned))
         }
         Endpoint::Flags => {
             cx.caller.authorize(Action::ViewFlags, None)?;
             let owned = cx.view();
             let response = callback.respond_with(&legacy::flags(&owned.view()));
-            return Ok(with_index_and_age(response, &owned));
+            Ok(with_index_and_age(response, &owned))
         }
         Endpoint::MetricsSnapshot => {
             cx.caller
@@ -114,10 +114,21 @@ async fn read<C: OperatorContext>(
             }
             let owned = view_with_metrics(cx);
             let response = callback.respond_with(&metrics::snapshot(&owned.view()));
-            return Ok(with_index_and_age(response, &owned));
+            Ok(with_index_and_age(response, &owned))
         }
-        Endpoint::Listing(listing) => listing,
-    };
+        Endpoint::Listing(listing) => {
+            stream_listing(cx, listing, parts, parameters, callback).await
+        }
+    }
+}
+
+async fn stream_listing<C: OperatorContext>(
+    cx: &Operator<C>,
+    listing: Listing,
+    parts: &Parts,
+    parameters: Parameters,
+    callback: JsonpCallback,
+) -> Result<Response<Body>, OperatorError> {
     let view = view_for_caller(cx, parts, &parameters).await?;
     let head = with_index_and_age(ok_with_body(callback.media_type(), Body::empty()), &view);
     let body_stream = streamed_body(&parts.extensions, move |out| {

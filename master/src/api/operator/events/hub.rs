@@ -328,20 +328,16 @@ impl EventHub {
         event: &Event,
         retained_event: Option<&RetainedEvent>,
     ) {
-        let mut shared_records: Vec<(StreamFormat, Bytes)> = Vec::new();
-        let mut encode_once_per_format = |format: StreamFormat| {
-            if let Some((_, record)) = shared_records.iter().find(|(known, _)| *known == format) {
-                return record.clone();
-            }
-            let record = format.encode_record(event.clone(), position);
-            shared_records.push((format, record.clone()));
-            record
+        let mut shared = SharedEncodings {
+            event,
+            position,
+            records: Vec::new(),
         };
         // A filter may change the event, so only streams without one share their encoding.
         inner.streams.retain(|stream| {
             let visible_record = match (retained_event, &stream.filter) {
                 (Some(retained), Some(filter)) => retained.encode_record(stream.format, filter),
-                _ => Some(encode_once_per_format(stream.format)),
+                _ => Some(shared.record(stream.format)),
             };
             let Some(record) = visible_record else {
                 // The event is hidden from this subscriber, whose stream stays open.
@@ -358,6 +354,24 @@ impl EventHub {
             result.is_ok()
         });
         update_stream_gauge(inner);
+    }
+}
+
+/// An event that is encoded only once for each format.
+struct SharedEncodings<'a> {
+    event: &'a Event,
+    position: EventPosition,
+    records: Vec<(StreamFormat, Bytes)>,
+}
+
+impl SharedEncodings<'_> {
+    fn record(&mut self, format: StreamFormat) -> Bytes {
+        if let Some((_, record)) = self.records.iter().find(|(known, _)| *known == format) {
+            return record.clone();
+        }
+        let record = format.encode_record(self.event.clone(), self.position);
+        self.records.push((format, record.clone()));
+        record
     }
 }
 
