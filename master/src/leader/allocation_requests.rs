@@ -110,17 +110,27 @@ impl AllocationRequests {
                 biased;
                 () = self.full.notified() => return self.take_as_full_round(Instant::now()),
                 () = partial => {
-                    let mut pending = self.pending();
-                    let agents = std::mem::take(&mut pending.agents);
-                    let has_changed_demands = std::mem::take(&mut pending.has_changed_demands);
-                    // With neither demands nor agents left, a full round has already covered the request.
-                    if has_changed_demands || !agents.is_empty() {
-                        let since = pending.since.take().unwrap_or_else(Instant::now);
-                        return DueRound { since, agents: Some(agents), revives: Vec::new() };
+                    if let Some(round) = self.take_partial_round() {
+                        return round;
                     }
                 }
             }
         }
+    }
+
+    /// `None` if a full round has already covered the request.
+    fn take_partial_round(&self) -> Option<DueRound> {
+        let mut pending = self.pending();
+        let agents = std::mem::take(&mut pending.agents);
+        let has_changed_demands = std::mem::take(&mut pending.has_changed_demands);
+        if agents.is_empty() && !has_changed_demands {
+            return None;
+        }
+        Some(DueRound {
+            since: pending.since.take().unwrap_or_else(Instant::now),
+            agents: Some(agents),
+            revives: Vec::new(),
+        })
     }
 
     /// Takes all pending requests as one full round. Its `since` is that of the oldest request, or else `due`.

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use regency_allocator::ClusterView;
 use regency_allocator::constraints::AgentFacts;
+use regency_allocator::{AgentView, ClusterView, FrameworkView};
 use regency_state::State;
 use regency_state::model::Framework;
 use regency_types::{AgentId, FrameworkId};
@@ -59,15 +59,7 @@ impl ExclusionCache {
                     excluded: compute_excluded(framework, self.agents.iter()),
                 },
             };
-            for role in &mut framework_view.roles {
-                if let Some(excluded) = exclusions.excluded.get(&role.role) {
-                    let agents = view.agents.iter().map(|agent| &agent.id);
-                    role.excluded_agents = agents
-                        .filter(|id| excluded.contains(*id))
-                        .cloned()
-                        .collect();
-                }
-            }
+            exclusions.record_in_view(framework_view, &view.agents);
             self.frameworks.insert(framework.id.clone(), exclusions);
         }
     }
@@ -119,6 +111,18 @@ impl ExclusionCache {
 }
 
 impl FrameworkExclusions {
+    fn record_in_view(&self, framework_view: &mut FrameworkView, agents: &[AgentView]) {
+        for role in &mut framework_view.roles {
+            if let Some(excluded) = self.excluded.get(&role.role) {
+                let agents = agents.iter().map(|agent| &agent.id);
+                role.excluded_agents = agents
+                    .filter(|id| excluded.contains(*id))
+                    .cloned()
+                    .collect();
+            }
+        }
+    }
+
     fn is_current_for(&self, framework: &Framework) -> bool {
         self.description_version == framework.description_version
             && self.constraints == framework.spec.offer_constraints

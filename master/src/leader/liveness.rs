@@ -60,27 +60,13 @@ async fn commit(leader: &Leader, commands: Vec<Command>) {
 }
 
 /// Checks in each period which agents have been silent for too long, and commits the resulting commands.
-///
-/// A cluster that was restored from a backup needs two precautions until its first agent reports: the suspicions in the
-/// backup are cleared at the start, and each check moves the time from which silence is counted up to the present.
 async fn detect_silent_agents(leader: &Leader) {
     // The first round comes as soon as agents have had time to return, since the term may end within one `PERIOD`.
     let first_tick = tokio::time::Instant::now() + RETURN_WAIT_MIN;
     let mut period = tokio::time::interval_at(first_tick, PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // Agents are expected to be in contact from this time on. Earlier silence does not count.
-    let mut expected_since_ms = leader.began_ms;
-    // A cluster that was just restored from a backup has the suspicions of that time. They are outdated, and are
-    // cleared before any agent is judged.
-    while restore::awaits_first_agent(&leader.state().state) {
-        let commands = clear_suspicions(leader.state().state.agents());
-        if commands.is_empty() {
-            break;
-        }
-        commit(leader, commands).await;
-        period.tick().await;
-        expected_since_ms = leader.clock.monotonic_ms();
-    }
+    let mut expected_since_ms = clear_suspicions_from_backup(leader, &mut period).await;
     let mut schedule = LivenessSchedule::new(leader.config.agent_timeout);
     loop {
         period.tick().await;
@@ -106,6 +92,22 @@ async fn detect_silent_agents(leader: &Leader) {
         );
         commit(leader, commands).await;
     }
+}
+
+/// Clears the outdated suspicions of a cluster that was just restored. Returns the time at which that was done, or the
+/// start of the term if there were none.
+async fn clear_suspicions_from_backup(leader: &Leader, period: &mut tokio::time::Interval) -> u64 {
+    let mut cleared_ms = leader.began_ms;
+    while restore::awaits_first_agent(&leader.state().state) {
+        let commands = clear_suspicions(leader.state().state.agents());
+        if commands.is_empty() {
+            break;
+        }
+        commit(leader, commands).await;
+        period.tick().await;
+        cleared_ms = leader.clock.monotonic_ms();
+    }
+    cleared_ms
 }
 
 #[cfg(test)]

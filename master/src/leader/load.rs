@@ -11,7 +11,7 @@ use std::time::Duration;
 use ::metrics::{counter, gauge};
 use regency_leader_core::listening::{ListeningGaps, REPORT_INTERVAL_MS};
 use regency_leader_core::liveness::{Presence, silence};
-use regency_leader_core::overload::{Backlog, Observation, OverloadEpisode};
+use regency_leader_core::overload::{Backlog, Observation, Overload, OverloadEpisode};
 use regency_leader_core::pacing::{PingSchedule, RegistrationSchedule};
 use regency_rpc::AgentPort;
 use regency_telemetry::ClusterEvent;
@@ -159,10 +159,14 @@ impl Leader {
         };
         let missed_ms = load.listening().report(now_ms, observation.was_admitting());
         counter!(metrics::NOT_LISTENING_MS).increment(missed_ms);
-        let mut stored_episode = load.overload();
+        self.update_episode(observation.overload(missed_ms), now_ms);
+    }
+
+    /// Begins, extends or ends the episode, and logs its start or end.
+    fn update_episode(&self, sign: Option<Overload>, now_ms: u64) {
+        let mut stored_episode = self.load.overload();
         let was_overloaded = stored_episode.is_some();
-        *stored_episode =
-            OverloadEpisode::next(*stored_episode, observation.overload(missed_ms), now_ms);
+        *stored_episode = OverloadEpisode::next(*stored_episode, sign, now_ms);
         let current_episode = *stored_episode;
         drop(stored_episode);
         let node = self.consensus.node().0;

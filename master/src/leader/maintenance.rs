@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use regency_leader_core::maintenance::{
     drained_commands, evacuation_commands, inverse_offer_commands,
 };
-use regency_types::DurationMs;
+use regency_state::{Command, State};
+use regency_types::{ClusterTime, DurationMs};
 
 use super::Leader;
 
@@ -24,10 +25,6 @@ pub(crate) async fn run(leader: Arc<Leader>) {
     let mut period = tokio::time::interval(PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let config = &leader.config;
-    let to_ms =
-        |duration: Duration| DurationMs(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
-    let timeout = config.offer_timeout.map(to_ms);
-    let lead_time = config.maintenance_lead.map(to_ms);
     let mut last_schedule_check: Option<Instant> = None;
     loop {
         period.tick().await;
@@ -38,35 +35,40 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let scaled_period = PERIOD_PER_AGENT.mul_f64(applied.state.n_agents() as f64);
         period.reset_after(PERIOD.max(scaled_period));
         let mut commands = drained_commands(&applied.state);
-        let has_schedule = applied.state.machines().next().is_some();
         let is_schedule_check_due =
             last_schedule_check.is_none_or(|at| at.elapsed() >= config.allocation_interval);
         if is_schedule_check_due {
             last_schedule_check = Some(Instant::now());
-            // Needed without a schedule too: it ends the evacuations whose window was cancelled.
-            commands.extend(evacuation_commands(
-                &applied.state,
-                leader.clock.wall(),
-                lead_time,
-            ));
-        }
-        if has_schedule && is_schedule_check_due {
-            let streams = leader.streams.all().into_iter();
-            let connected_frameworks = streams.map(|stream| stream.framework.clone()).collect();
-            let attached_agents = leader.attachments.attached();
-            commands.extend(inverse_offer_commands(
-                &applied.state,
-                now,
-                &attached_agents,
-                &connected_frameworks,
-                timeout,
-            ));
+            commands.extend(schedule_commands(&leader, &applied.state, now));
         }
         for command in commands {
             // After a refusal or failure, the next period tries again.
             let _ = leader.consensus.propose(command).await;
         }
     }
+}
+
+/// The evacuations and inverse offers that the maintenance schedule calls for.
+fn schedule_commands(leader: &Leader, state: &State, now: ClusterTime) -> Vec<Command> {
+    let to_ms =
+        |duration: Duration| DurationMs(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+    let lead_time = leader.config.maintenance_lead.map(to_ms);
+    // Needed without a schedule too: it ends the evacuations whose window was cancelled.
+    let mut commands = evacuation_commands(state, leader.clock.wall(), lead_time);
+    let has_schedule = state.machines().next().is_some();
+    if has_schedule {
+        let streams = leader.streams.all().into_iter();
+        let connected_frameworks = streams.map(|stream| stream.framework.clone()).collect();
+        let attached_agents = leader.attachments.attached();
+        commands.extend(inverse_offer_commands(
+            state,
+            now,
+            &attached_agents,
+            &connected_frameworks,
+            leader.config.offer_timeout.map(to_ms),
+        ));
+    }
+    commands
 }
 
 #[cfg(test)]

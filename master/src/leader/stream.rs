@@ -1,16 +1,13 @@
 //! The event stream of one subscribed framework, with the offers sent on it and its buffer of unread events.
 //!
-//! It also queues the framework's RECONCILE calls. A background task answers them only as fast as the framework reads.
-//!
 //! Methods whose names end in `_locked` are for a caller that already holds the stream's lock.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+mod body;
+mod reconciliation_queue;
 
-use bytes::Bytes;
-use futures::{Stream, StreamExt as _};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
 use prost::Message;
 use regency_leader_core::subscription;
 use regency_state::State;
@@ -23,17 +20,16 @@ use regency_wire::v1::scheduler::Event;
 use regency_wire::{ContentType, encode, recordio};
 use tokio::sync::mpsc;
 
-use super::Reconciliation;
+pub(crate) use self::body::EventBody;
+use self::reconciliation_queue::QueuedReconciliation;
 use super::frameworks::StreamEnd;
 use crate::metrics;
 use crate::metrics::mesos::{FrameworkCounters, OfferOutcome};
 use crate::query;
-use crate::stream_buffer::{PushError, RecordReceiver, RecordSender, record_channel};
+use crate::stream_buffer::{PushError, RecordSender, record_channel};
 
 /// The limit of the offers in one event. It bounds only their size, not their number.
 const OFFERS_MAX: BatchLimit = BatchLimit::for_items(usize::MAX);
-/// Answers to a reconciliation are held back while more than this is unread.
-const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// The framework, id and encoding of a stream.
 #[derive(Debug)]
@@ -70,13 +66,6 @@ struct Inner {
     reconciliation_bytes: usize,
     /// Whether a background task is answering `reconciliations`.
     is_reconciling: bool,
-}
-
-#[derive(Debug)]
-struct QueuedReconciliation {
-    call: Reconciliation,
-    /// The minimum size of its answers.
-    bytes: usize,
 }
 
 impl Inner {
@@ -188,62 +177,6 @@ impl FrameworkStream {
     /// The size of the unread events, plus that of the reconciliation answers that are still owed.
     pub(crate) fn unread_bytes(&self) -> usize {
         self.lock().unread_bytes()
-    }
-
-    /// Queues a call whose answers take at least `bytes`, or ends the stream if too much is unread. An empty queue
-    /// accepts a call of any size. Returns whether the caller must start the answering task.
-    pub(super) fn queue_reconciliation(&self, call: Reconciliation, bytes: usize) -> bool {
-        let mut inner = self.lock();
-        if !inner.reconciliations.is_empty() && inner.unread_bytes() + bytes > self.bytes_max {
-            self.close_as_too_slow(&mut inner);
-        }
-        if inner.events.is_none() {
-            return false;
-        }
-        inner
-            .reconciliations
-            .push_back(QueuedReconciliation { call, bytes });
-        inner.reconciliation_bytes += bytes;
-        let was_reconciling = std::mem::replace(&mut inner.is_reconciling, true);
-        !was_reconciling
-    }
-
-    /// The number of queued calls. With an empty queue or a closed stream, it returns `None` and records the answering
-    /// task as ended, so that task must end.
-    pub(super) fn count_reconciliations_or_finish(&self) -> Option<usize> {
-        let mut inner = self.lock();
-        inner.is_reconciling = inner.events.is_some() && !inner.reconciliations.is_empty();
-        inner.is_reconciling.then_some(inner.reconciliations.len())
-    }
-
-    pub(super) fn next_reconciliation(&self) -> Option<Reconciliation> {
-        let mut inner = self.lock();
-        let QueuedReconciliation { call, bytes } = inner.reconciliations.pop_front()?;
-        inner.reconciliation_bytes -= bytes;
-        Some(call)
-    }
-
-    /// Waits until the framework has read most of its events, and sends more. These are made under the stream's lock, so
-    /// none follows an event from a newer state. Returns `false` if there were none, or the stream has ended.
-    pub(super) async fn send_when_caught_up(
-        &self,
-        make_events: impl FnOnce() -> Vec<Event>,
-    ) -> bool {
-        let read_ahead = READ_AHEAD_BYTES.min(self.bytes_max / 4);
-        let is_read = |cx: &mut Context<'_>| match &self.lock().events {
-            Some(events) => events.poll_unread_at_most(read_ahead, cx),
-            None => Poll::Ready(()),
-        };
-        std::future::poll_fn(is_read).await;
-        let mut inner = self.lock();
-        if inner.events.is_none() {
-            return false;
-        }
-        let events = make_events();
-        for event in &events {
-            self.send_locked(&mut inner, event);
-        }
-        !events.is_empty()
     }
 
     /// Sends one event.
@@ -406,52 +339,5 @@ fn metric_label(event: &Event) -> &'static str {
         Type::Failure => "failure",
         Type::Error => "error",
         _ => "other",
-    }
-}
-
-/// The records of a subscription as a response body: one record, one chunk.
-#[derive(Debug)]
-pub(crate) struct EventBody {
-    records: RecordReceiver,
-    /// The notice that is sent when the body is dropped, and the channel that takes it to the leader.
-    stream_end: Option<(StreamEnd, mpsc::UnboundedSender<StreamEnd>)>,
-}
-
-impl EventBody {
-    /// Returns the body as a stream in which each record waits for `may_serve`. If that returns `false`, the body ends,
-    /// which does not count as a disconnect by the framework.
-    pub(crate) fn while_serving<F: Future<Output = bool> + Send>(
-        self,
-        may_serve: impl Fn() -> F + Send + 'static,
-    ) -> impl Stream<Item = Result<Bytes, std::convert::Infallible>> + Send {
-        futures::stream::unfold((self, may_serve), |(mut body, may_serve)| async move {
-            let record = body.next().await?;
-            if may_serve().await {
-                return Some((record, (body, may_serve)));
-            }
-            if let Some((stream_end, _)) = &mut body.stream_end {
-                stream_end.closed_by_framework = false;
-            }
-            None
-        })
-    }
-}
-
-impl Stream for EventBody {
-    type Item = Result<Bytes, std::convert::Infallible>;
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let next = Pin::new(&mut self.records).poll_next(cx);
-        next.map(|record| record.map(Ok))
-    }
-}
-
-impl Drop for EventBody {
-    fn drop(&mut self) {
-        // Whether dropped at its end or midway, this stream has no reader any more. The leader decides whether that is
-        // a disconnection, since it may have closed the stream itself.
-        if let Some((stream_end, stream_ends)) = self.stream_end.take() {
-            let _ = stream_ends.send(stream_end);
-        }
     }
 }
