@@ -12,12 +12,14 @@ use axum::Json;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use regency_api::secrets::{SecretList, SecretStatus, SecretValue};
 use regency_auth::Action;
+use regency_state::State;
 use regency_types::secret_name;
 use regency_workload::store::Store;
 use regency_workload::{Error, Rights, Unrestricted};
 
 use super::spawn_on_read_pool;
 use super::workload::{RequestContext, WorkloadError, WritePlan};
+use crate::secrets::Keyring;
 use crate::secrets::store::{self, StoredSecret};
 
 type Reply = Result<Json<SecretList>, WorkloadError>;
@@ -48,26 +50,30 @@ async fn list_statuses(request: RequestContext, selected_name: Option<String>) -
                 .iter()
                 .any(|action| rights.0.may(*action, Some(name)))
         });
-        let secrets = visible.map(|name| {
-            let mut status = SecretStatus {
-                name: name.to_owned(),
-                used_by: users.remove(name).into_iter().flatten().collect(),
-                ..SecretStatus::default()
-            };
-            // An unreadable document is reported in the list of problems.
-            if let Ok(secret) = store::find(&applied.state, name) {
-                status.readable = keyring.check(name, &secret.value).is_ok();
-                status.key = secret.value.key;
-                status.updated_ms = secret.updated_ms;
-                status.author = secret.author;
-            }
-            status
+        let secrets = visible.map(|name| SecretStatus {
+            used_by: users.remove(name).into_iter().flatten().collect(),
+            ..stored_status(&applied.state, &keyring, name)
         });
         Ok(Json(SecretList {
             secrets: secrets.collect(),
         }))
     })
     .await?
+}
+
+fn stored_status(state: &State, keyring: &Keyring, name: &str) -> SecretStatus {
+    let mut status = SecretStatus {
+        name: name.to_owned(),
+        ..SecretStatus::default()
+    };
+    // An unreadable document is reported in the list of problems.
+    if let Ok(secret) = store::find(state, name) {
+        status.readable = keyring.check(name, &secret.value).is_ok();
+        status.key = secret.value.key;
+        status.updated_ms = secret.updated_ms;
+        status.author = secret.author;
+    }
+    status
 }
 
 /// The ids of the apps and jobs that use each secret.
@@ -204,19 +210,7 @@ pub(super) async fn reencrypt(request: RequestContext) -> Reply {
             unreadable.push(error.to_string());
             continue;
         }
-        let keyring = Arc::clone(&keyring);
-        let write = request.write(Store::Secrets, move |request, base| {
-            let mut secret = store::find(&base.state, &name)?;
-            let plaintext = keyring.decrypt(&name, &secret.value)?;
-            secret.value = keyring.encrypt(&name, &plaintext, rand::random())?;
-            let capacity = request.cx.store_capacity(Store::Secrets, &base.state);
-            let writes = vec![store::put(&base.state, &name, &secret, capacity)?];
-            Ok(WritePlan {
-                stores_result_for_retry: false,
-                ..WritePlan::new("reencrypt_secret", &name, writes, ())
-            })
-        });
-        write.await?;
+        reencrypt_secret(&request, Arc::clone(&keyring), name).await?;
     }
     if let Some(first) = unreadable.first() {
         return Err(Error::Conflict(format!(
@@ -226,4 +220,24 @@ pub(super) async fn reencrypt(request: RequestContext) -> Reply {
         .into());
     }
     list(request).await
+}
+
+async fn reencrypt_secret(
+    request: &RequestContext,
+    keyring: Arc<Keyring>,
+    name: String,
+) -> Result<(), WorkloadError> {
+    let write = request.write(Store::Secrets, move |request, base| {
+        let mut secret = store::find(&base.state, &name)?;
+        let plaintext = keyring.decrypt(&name, &secret.value)?;
+        secret.value = keyring.encrypt(&name, &plaintext, rand::random())?;
+        let capacity = request.cx.store_capacity(Store::Secrets, &base.state);
+        let writes = vec![store::put(&base.state, &name, &secret, capacity)?];
+        Ok(WritePlan {
+            stores_result_for_retry: false,
+            ..WritePlan::new("reencrypt_secret", &name, writes, ())
+        })
+    });
+    write.await?;
+    Ok(())
 }

@@ -1,5 +1,7 @@
 //! `GET /regency/status`: one master's view of the cluster, for tools and people.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::extract::State;
 use regency_api::status::{
@@ -18,7 +20,6 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
     let state = &applied.state;
     let outage = cx.consensus.write_outage();
     let timing = cx.consensus.timing_in_force();
-    let ms = |d: std::time::Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     let members = status
         .members
         .into_iter()
@@ -61,22 +62,7 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
         overload: cx
             .leader_for_reads()
             .and_then(|leader| Some(leader.overload()?.overload.name().to_owned())),
-        timing: Timing {
-            heartbeat_ms: ms(timing.heartbeat),
-            election_timeout_min_ms: ms(timing.election_min),
-            election_timeout_max_ms: ms(timing.election_max),
-            // The reason why the timing in force is longer than configured, if it is.
-            stretched_by: cx
-                .consensus
-                .stretch_cause()
-                .map(|cause| cause.name().to_owned()),
-            silence_timeout_ms: cx.consensus.silence_timeout().map(ms),
-            vote_timeout_ms: ms(cx.consensus.vote_timing().election_max),
-            votes_stretched_by: cx
-                .consensus
-                .vote_stretch_cause()
-                .map(|cause| cause.name().to_owned()),
-        },
+        timing: timing_status(&cx, timing),
         writable: outage.is_none(),
         write_outage: outage,
         newest_entry_age_ms: ms(cx.consensus.newest_entry_age()),
@@ -104,6 +90,29 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
         security: security(&cx),
         members,
     })
+}
+
+fn timing_status(cx: &MasterContext, timing: regency_raft_store::Timing) -> Timing {
+    Timing {
+        heartbeat_ms: ms(timing.heartbeat),
+        election_timeout_min_ms: ms(timing.election_min),
+        election_timeout_max_ms: ms(timing.election_max),
+        // The reason why the timing in force is longer than configured, if it is.
+        stretched_by: cx
+            .consensus
+            .stretch_cause()
+            .map(|cause| cause.name().to_owned()),
+        silence_timeout_ms: cx.consensus.silence_timeout().map(ms),
+        vote_timeout_ms: ms(cx.consensus.vote_timing().election_max),
+        votes_stretched_by: cx
+            .consensus
+            .vote_stretch_cause()
+            .map(|cause| cause.name().to_owned()),
+    }
+}
+
+fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Counts agents, frameworks, offers and tasks. Only the leader has their connections, so other masters report 0

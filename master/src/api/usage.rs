@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use axum::Json;
 use regency_api::names;
-use regency_api::usage::{AgentUsage, Consumption, TaskUsage, Usage};
+use regency_api::usage::{AgentUsage, Consumption, MachineUsage, TaskUsage, Usage};
 use regency_auth::Action;
+use regency_http::Http;
 use regency_resources::Resources;
 use regency_state::State;
 use regency_state::model::Agent;
@@ -39,35 +40,14 @@ pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, Work
             "as many requests to agents as --agent-file-requests-max allows are in progress",
         )
     })?;
-    let first_by_agent = BTreeMap::from_iter(read_all(&cx.http, &state, CONTAINERS, ids).await);
-    let responsive_agents: Vec<_> = first_by_agent
-        .iter()
-        .filter(|(_, reading)| reading.is_ok())
-        .map(|(id, _)| id.clone())
-        .collect();
-    // The use of the whole machines is read during the pause between the two readings.
-    let (machines, ()) = tokio::join!(
-        read_all(
-            &cx.http,
+    let readings = read_twice(&cx.http, &state, ids).await;
+    let agents = readings.into_iter().filter_map(|(id, readings)| {
+        Some(agent_usage(
             &state,
-            regency_api::routes::USAGE,
-            responsive_agents.clone()
-        ),
-        tokio::time::sleep(INTERVAL)
-    );
-    let mut machines = BTreeMap::from_iter(machines);
-    let mut second_by_agent =
-        BTreeMap::from_iter(read_all(&cx.http, &state, CONTAINERS, responsive_agents).await);
-    let agents = first_by_agent.into_iter().filter_map(|(id, first_result)| {
-        // If either reading failed, the agent is listed with that error. A missing second reading counts as empty.
-        let readings = first_result.and_then(|first_reading| {
-            let second_reading = second_by_agent.remove(&id).transpose()?.unwrap_or_default();
-            Ok([first_reading, second_reading])
-        });
-        Some(AgentUsage {
-            machine: machines.remove(&id).and_then(Result::ok),
-            ..agent_usage(&state, state.agent(&id)?, readings, &request.rights)
-        })
+            state.agent(&id)?,
+            readings,
+            &request.rights,
+        ))
     });
     Ok(Json(Usage {
         agents: agents.collect(),
@@ -98,17 +78,63 @@ fn select_agents(state: &State, agent_name: Option<&str>) -> Result<Vec<AgentId>
     Ok(ids)
 }
 
+struct AgentReadings {
+    /// The first and the second reading, or the error of the one that failed.
+    containers: Result<[Vec<Container>; 2], StatisticsError>,
+    machine: Option<MachineUsage>,
+}
+
+async fn read_twice(
+    http: &Http,
+    state: &State,
+    ids: Vec<AgentId>,
+) -> BTreeMap<AgentId, AgentReadings> {
+    let first_by_agent = BTreeMap::from_iter(read_all(http, state, CONTAINERS, ids).await);
+    let responsive_agents: Vec<_> = first_by_agent
+        .iter()
+        .filter(|(_, reading)| reading.is_ok())
+        .map(|(id, _)| id.clone())
+        .collect();
+    // The use of the whole machines is read during the pause between the two readings.
+    let (machines, ()) = tokio::join!(
+        read_all(
+            http,
+            state,
+            regency_api::routes::USAGE,
+            responsive_agents.clone()
+        ),
+        tokio::time::sleep(INTERVAL)
+    );
+    let mut machines = BTreeMap::from_iter(machines);
+    let mut second_by_agent =
+        BTreeMap::from_iter(read_all(http, state, CONTAINERS, responsive_agents).await);
+    let mut readings = BTreeMap::new();
+    for (id, first) in first_by_agent {
+        let second = second_by_agent.remove(&id).unwrap_or(Ok(Vec::new()));
+        let containers = first.and_then(|first| Ok([first, second?]));
+        let machine = machines.remove(&id).and_then(Result::ok);
+        readings.insert(
+            id,
+            AgentReadings {
+                containers,
+                machine,
+            },
+        );
+    }
+    readings
+}
+
 /// The usage of an agent's tasks, from the first and the second reading. A container is left out if the caller may see
 /// none of its tasks, or if either reading lacks it.
 fn agent_usage(
     state: &State,
     agent: &Agent,
-    readings: Result<[Vec<Container>; 2], StatisticsError>,
+    readings: AgentReadings,
     rights: &dyn Rights,
 ) -> AgentUsage {
     let allocations = resources_by_container(state, agent, rights);
-    let error = readings.as_ref().err().map(ToString::to_string);
-    let [first, second] = readings.unwrap_or_default();
+    let error = readings.containers.as_ref().err().map(ToString::to_string);
+    let [first, second] = readings.containers.unwrap_or_default();
     let first = statistics_by_container(&first);
     let second = statistics_by_container(&second);
     let tasks = allocations
@@ -138,7 +164,7 @@ fn agent_usage(
         total,
         tasks,
         error,
-        machine: None,
+        machine: readings.machine,
     }
 }
 

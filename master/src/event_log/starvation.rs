@@ -67,10 +67,15 @@ fn is_report_due(last_report: Option<ClusterTime>, now: ClusterTime) -> bool {
     last_report.is_none_or(|time| now.since(time) >= REPEAT_INTERVAL)
 }
 
-/// The time at which each framework and role was last logged. A framework that declines all offers is stored
-/// with an empty role.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Condition {
+    StarvingInRole(FrameworkId, String),
+    DecliningAll(FrameworkId),
+}
+
+/// The time at which each condition was last logged.
 #[derive(Debug, Default)]
-struct ReportTimes(BTreeMap<(FrameworkId, String), ClusterTime>);
+struct ReportTimes(BTreeMap<Condition, ClusterTime>);
 
 impl ReportTimes {
     /// The events to log now. Conditions that have ended are forgotten.
@@ -91,7 +96,7 @@ impl ReportTimes {
         waits.retain(|wait| wait.waited >= REPORT_AFTER);
         waits.sort_by_key(|wait| std::cmp::Reverse(wait.waited));
         for wait in waits {
-            let key = (wait.framework.clone(), wait.role.to_owned());
+            let key = Condition::StarvingInRole(wait.framework.clone(), wait.role.to_owned());
             let last_report = self.0.get(&key).copied();
             let is_due = is_report_due(last_report, now);
             if is_due && events.len() < REPORTS_MAX {
@@ -109,7 +114,7 @@ impl ReportTimes {
             }
         }
         for framework in stats.declining(now) {
-            let key = (framework.clone(), String::new());
+            let key = Condition::DecliningAll(framework.clone());
             let last_report = self.0.get(&key).copied();
             if is_report_due(last_report, now) {
                 events.push(ClusterEvent::FrameworkDeclining {

@@ -26,74 +26,73 @@ fn events(before: &State, after: &State) -> Vec<ClusterEvent> {
 }
 
 fn push_agent_events(difference: &Difference<'_, Agent>, events: &mut Vec<ClusterEvent>) {
-    let old = difference.before;
-    let new = difference.after;
-    let Some(agent) = new.or(old) else { return };
-    let agent_id = agent.id.to_string();
-    let hostname = agent.spec.hostname.clone();
-    // Counted before the change, because an agent that is lost has no tasks afterwards.
-    let tasks = old.unwrap_or(agent).tasks.len() as u64;
-    let (old, new) = match (old, new) {
-        (Some(old), Some(new)) => (old, new),
-        (None, _) => {
-            let address = agent.spec.address.clone();
-            events.push(ClusterEvent::AgentRegistered {
-                agent_id,
-                hostname,
-                address,
-            });
-            return;
+    match (difference.before, difference.after) {
+        (None, Some(new)) => events.push(ClusterEvent::AgentRegistered {
+            agent_id: new.id.to_string(),
+            hostname: new.spec.hostname.clone(),
+            address: new.spec.address.clone(),
+        }),
+        (Some(old), None) => events.push(ClusterEvent::AgentGone {
+            agent_id: old.id.to_string(),
+            hostname: old.spec.hostname.clone(),
+            tasks: old.tasks.len() as u64,
+        }),
+        (Some(old), Some(new)) => {
+            events.extend(phase_event(old, new));
+            events.extend(drain_or_activation_event(old, new));
         }
-        (_, None) => {
-            events.push(ClusterEvent::AgentGone {
-                agent_id,
-                hostname,
-                tasks,
-            });
-            return;
-        }
-    };
-    match (&old.phase, &new.phase) {
-        (AgentPhase::Registered, AgentPhase::Unreachable { .. }) => {
-            events.push(ClusterEvent::AgentUnreachable {
-                agent_id: agent_id.clone(),
-                hostname: hostname.clone(),
-                tasks,
-            });
-        }
-        (AgentPhase::Registered | AgentPhase::Unreachable { .. }, AgentPhase::Down { .. }) => {
-            events.push(ClusterEvent::AgentDown {
-                agent_id: agent_id.clone(),
-                hostname: hostname.clone(),
-                tasks,
-            });
-        }
-        (AgentPhase::Unreachable { .. } | AgentPhase::Down { .. }, AgentPhase::Registered) => {
-            events.push(ClusterEvent::AgentBack {
-                agent_id: agent_id.clone(),
-                hostname: hostname.clone(),
-                tasks: new.tasks.len() as u64,
-            });
-        }
-        _ => {}
+        (None, None) => {}
     }
+}
+
+fn phase_event(old: &Agent, new: &Agent) -> Option<ClusterEvent> {
+    use AgentPhase::{Down, Registered, Unreachable};
+    let agent_id = || new.id.to_string();
+    let hostname = || new.spec.hostname.clone();
+    // Counted before the change, because an agent that is lost has no tasks afterwards.
+    let tasks = old.tasks.len() as u64;
+    match (&old.phase, &new.phase) {
+        (Registered, Unreachable { .. }) => Some(ClusterEvent::AgentUnreachable {
+            agent_id: agent_id(),
+            hostname: hostname(),
+            tasks,
+        }),
+        (Registered | Unreachable { .. }, Down { .. }) => Some(ClusterEvent::AgentDown {
+            agent_id: agent_id(),
+            hostname: hostname(),
+            tasks,
+        }),
+        (Unreachable { .. } | Down { .. }, Registered) => Some(ClusterEvent::AgentBack {
+            agent_id: agent_id(),
+            hostname: hostname(),
+            tasks: new.tasks.len() as u64,
+        }),
+        _ => None,
+    }
+}
+
+fn drain_or_activation_event(old: &Agent, new: &Agent) -> Option<ClusterEvent> {
+    let agent_id = new.id.to_string();
+    let hostname = new.spec.hostname.clone();
     let progress = |agent: &Agent| agent.drain.as_ref().map(|drain| drain.progress);
     if progress(old) != progress(new) && new.drain.is_some() {
-        events.push(if new.is_draining() {
+        Some(if new.is_draining() {
             ClusterEvent::AgentDraining {
                 agent_id,
                 hostname,
-                tasks,
+                tasks: old.tasks.len() as u64,
             }
         } else {
             ClusterEvent::AgentDrained { agent_id, hostname }
-        });
+        })
     } else if old.deactivated != new.deactivated {
-        events.push(if new.deactivated {
+        Some(if new.deactivated {
             ClusterEvent::AgentDeactivated { agent_id, hostname }
         } else {
             ClusterEvent::AgentReactivated { agent_id, hostname }
-        });
+        })
+    } else {
+        None
     }
 }
 

@@ -22,9 +22,6 @@ use crate::web;
 pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
     let body_max = cx.max_request_bytes;
     let access = cx.access.clone();
-    let gate = cx.gate.clone();
-    // This master answers or redirects the `local` routes. It may pass the `forwarded` ones on to the leader.
-    let ApiRoutes { local, forwarded } = api::routers(&cx, events);
     let peer_clusters = cx
         .clusters
         .flags
@@ -32,26 +29,10 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         .is_some()
         .then(|| Arc::clone(&cx.clusters));
     let has_pages = cx.ui.ui != UiMode::Off;
-    let pages = if has_pages {
-        web::routes(web::WebState::new(cx.clone(), forwarded.clone()))
-    } else {
-        Router::new()
-    };
-    let routes = local
-        .merge(forwarded)
-        .merge(pages)
-        .fallback(operator::not_found)
-        // `body::read`, below, enforces the size limit of each route instead.
-        .layer(DefaultBodyLimit::disable())
-        .layer(from_fn_with_state(cx, api::record_log_level))
-        .layer(from_fn(api::routes::check_query))
-        // Calls wait while no quorum has recently confirmed this leader.
-        .layer(from_fn_with_state(HeldRequests::new(gate), hold_in_doubt))
-        .layer(from_fn(api::record_latency));
     // The following layers belong to an outer router, so that they run before routing. The last layer added runs first.
     // A request is thus stripped of its cluster prefix, prepared for access control and authenticated. Then its body is
     // read, it is forwarded if it is for a peer cluster, and a browser is given the overview page for `/`.
-    let mut outer_router = Router::new().fallback_service(routes);
+    let mut outer_router = Router::new().fallback_service(inner_router(cx, events));
     if has_pages {
         outer_router = outer_router.layer(map_request(api::overview_for_browsers));
     }
@@ -67,6 +48,29 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         outer_router = outer_router.layer(map_request(peer_proxy::strip_prefix));
     }
     outer_router
+}
+
+/// The routes, with the layers that run after routing.
+fn inner_router(cx: MasterContext, events: Arc<EventHub>) -> Router {
+    let gate = cx.gate.clone();
+    // This master answers or redirects the `local` routes. It may pass the `forwarded` ones on to the leader.
+    let ApiRoutes { local, forwarded } = api::routers(&cx, events);
+    let pages = if cx.ui.ui != UiMode::Off {
+        web::routes(web::WebState::new(cx.clone(), forwarded.clone()))
+    } else {
+        Router::new()
+    };
+    local
+        .merge(forwarded)
+        .merge(pages)
+        .fallback(operator::not_found)
+        // `body::read`, in the outer router, enforces the size limit of each route instead.
+        .layer(DefaultBodyLimit::disable())
+        .layer(from_fn_with_state(cx, api::record_log_level))
+        .layer(from_fn(api::routes::check_query))
+        // Calls wait while no quorum has recently confirmed this leader.
+        .layer(from_fn_with_state(HeldRequests::new(gate), hold_in_doubt))
+        .layer(from_fn(api::record_latency))
 }
 
 /// Prepares a request for access control. The three steps share one layer, because each layer clones all those inside

@@ -40,6 +40,36 @@ pub(super) fn master_subject(node: NodeId) -> String {
 
 pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Problem> {
     let mut problems = masters.replication_problems.clone();
+    add_cluster_wide_problems(masters, state, &mut problems);
+    for (node, report) in &masters.reports {
+        problems.extend(peers::problem_from_notice(
+            *node,
+            report,
+            peers::FOREIGN_PEERS_NOTICE,
+        ));
+        let notices = report
+            .notices
+            .iter()
+            .filter(|(kind, _)| NOTICE_KINDS.contains(&kind.as_str()));
+        problems.extend(notices.map(|(kind, text)| {
+            problem(
+                ProblemArea::Masters,
+                kind,
+                master_subject(*node),
+                format!("master {node}: {text}"),
+            )
+        }));
+    }
+    problems.extend(flags::problems(&masters.reports));
+    problems.extend(clock_problems(&masters.reports));
+    problems
+}
+
+fn add_cluster_wide_problems(
+    masters: &MasterObservations,
+    state: &State,
+    problems: &mut Vec<Problem>,
+) {
     let mut add = |runbook, message: String| {
         problems.push(problem(ProblemArea::Masters, runbook, "cluster", message))
     };
@@ -75,28 +105,6 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
             "masters have different ACLs; give all the same file".to_owned(),
         );
     }
-    for (node, report) in &masters.reports {
-        problems.extend(peers::problem_from_notice(
-            *node,
-            report,
-            peers::FOREIGN_PEERS_NOTICE,
-        ));
-        let notices = report
-            .notices
-            .iter()
-            .filter(|(kind, _)| NOTICE_KINDS.contains(&kind.as_str()));
-        problems.extend(notices.map(|(kind, text)| {
-            problem(
-                ProblemArea::Masters,
-                kind,
-                master_subject(*node),
-                format!("master {node}: {text}"),
-            )
-        }));
-    }
-    problems.extend(flags::problems(&masters.reports));
-    problems.extend(clock_problems(&masters.reports));
-    problems
 }
 
 fn do_acls_differ(masters: &MasterObservations) -> bool {
