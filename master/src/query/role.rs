@@ -29,6 +29,14 @@ impl RoleTotals<'_> {
         let unreserved = resources.filter(is_charged);
         add_amounts(&mut self.allocated_unreserved, &unreserved);
     }
+
+    fn add_subrole(&mut self, child: &Self) {
+        self.allocated.add_all(&child.allocated);
+        self.allocated_unreserved
+            .add_all(&child.allocated_unreserved);
+        self.offered.add_all(&child.offered);
+        self.reserved.add_all(&child.reserved);
+    }
 }
 
 /// All roles that are known: because a framework subscribes to them, something is allocated,
@@ -82,19 +90,11 @@ fn add_to_ancestors<'a>(roles: &mut BTreeMap<&'a str, RoleTotals<'a>>) {
     names.sort_unstable_by_key(|name| (std::cmp::Reverse(name.matches('/').count()), *name));
     names.dedup();
     for name in names {
-        let child = roles.entry(name).or_default();
-        let Some(parent) = role::parent(name) else {
-            continue;
-        };
-        let allocated = child.allocated.clone();
-        let allocated_unreserved = child.allocated_unreserved.clone();
-        let offered = child.offered.clone();
-        let reserved = child.reserved.clone();
-        let parent = roles.entry(parent).or_default();
-        parent.allocated.add_all(&allocated);
-        parent.allocated_unreserved.add_all(&allocated_unreserved);
-        parent.offered.add_all(&offered);
-        parent.reserved.add_all(&reserved);
+        let child = roles.remove(name).unwrap_or_default();
+        if let Some(parent) = role::parent(name) {
+            roles.entry(parent).or_default().add_subrole(&child);
+        }
+        roles.insert(name, child);
     }
 }
 

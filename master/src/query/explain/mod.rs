@@ -7,14 +7,17 @@
 //! |---|---|
 //! | `lookup` | frameworks and roles by name, and suggestions of similar names |
 //! | `offers`, `reason` | the explanation for a framework in a role, and the sentence for each rule |
-//! | `task` | the explanation for a task |
+//! | `details` | the agents, resources and quota below that explanation |
+//! | `task`, `task_stage` | the explanation for a task, and the sentence for each stage |
 //! | `formatting` | names, amounts and durations as text |
 
+mod details;
 mod formatting;
 mod lookup;
 mod offers;
 mod reason;
 mod task;
+mod task_stage;
 
 #[cfg(test)]
 mod tests;

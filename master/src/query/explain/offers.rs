@@ -6,20 +6,19 @@
 //! others are *outside* frameworks.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use regency_allocator::OfferPlan;
 use regency_allocator::explain::{AllocationSnapshot, Explainer, Obstacle, Obstacles, Verdict};
+use regency_allocator::{ClusterView, OfferPlan};
 use regency_api::explain::{
     BlockingRule, Detail, Explanation, NearestAgent, OfferExplanation, Shortfall,
 };
-use regency_leader_core::allocation::{self, WithholdReason};
 use regency_resources::{Quantities, role};
-use regency_state::model::{AgentPhase, Framework};
+use regency_state::model::Framework;
 use regency_workload::framework::{JOBS, SERVICES, is_builtin_id};
 
 use super::ExplainInput;
+use super::details::cluster_details;
 use super::formatting::{amounts_text, count_text, escape_control};
 use super::lookup::{self, NotFound};
 use super::reason::{DECLINE_ADVICE, NoOfferReason, describe_obstacle};
@@ -90,15 +89,7 @@ pub(super) fn explain_frameworks_in_roles(
     let n_left_out = pairs.len().saturating_sub(ENTRIES_MAX);
     pairs.truncate(ENTRIES_MAX);
     let offers = &outstanding_offers(input);
-    // All built-in work that fits is placed already, so the built-in frameworks compete for nothing that is free.
-    // Outside frameworks are therefore explained in a view in which the built-in ones are inactive.
-    let mut outside_view = input.view.clone();
-    for client in &mut outside_view.frameworks {
-        let is_builtin = is_builtin_id(client.id.as_str());
-        if is_builtin {
-            client.active = false;
-        }
-    }
+    let outside_view = view_for_outside_frameworks(input);
     let snapshot = AllocationSnapshot {
         view: &input.view,
         options: &input.options,
@@ -124,17 +115,8 @@ pub(super) fn explain_frameworks_in_roles(
             Verdict::Offered(plans) => explain_offered(input, framework, role, &plans),
             Verdict::Stopped(obstacles) => explain_blocked(input, framework, role, &obstacles),
         };
-        // In these three cases the next step is up to the framework's scheduler. A built-in framework has no scheduler
-        // that an operator could inspect, so its answer is reworded to point to its waiting apps or jobs.
-        let is_up_to_scheduler = matches!(&*answer.rule, "offered" | "declined" | "suppressed");
-        if is_up_to_scheduler && let Some(advice) = builtin_advice {
-            answer.advice = advice.to_owned();
-            if answer.offered {
-                answer.summary = format!(
-                    "Framework {} gets offers for role '{role}' as far as its waiting work fits.",
-                    input.framework_label(&framework.id)
-                );
-            }
+        if let Some(advice) = builtin_advice {
+            reword_for_builtin(&mut answer, input, framework, advice);
         }
         Some(answer)
     });
@@ -143,6 +125,38 @@ pub(super) fn explain_frameworks_in_roles(
         Vec::new(),
         cluster_details(input, role, n_left_out),
     )
+}
+
+/// All built-in work that fits is placed already, so the built-in frameworks compete for nothing that is free.
+fn view_for_outside_frameworks(input: &ExplainInput) -> ClusterView {
+    let mut view = input.view.clone();
+    for client in &mut view.frameworks {
+        if is_builtin_id(client.id.as_str()) {
+            client.active = false;
+        }
+    }
+    view
+}
+
+/// Points to the waiting apps or jobs where the answer would point to a scheduler.
+fn reword_for_builtin(
+    answer: &mut OfferExplanation,
+    input: &ExplainInput,
+    framework: &Framework,
+    advice: &str,
+) {
+    let is_up_to_scheduler = matches!(&*answer.rule, "offered" | "declined" | "suppressed");
+    if !is_up_to_scheduler {
+        return;
+    }
+    answer.advice = advice.to_owned();
+    if answer.offered {
+        answer.summary = format!(
+            "Framework {} gets offers for role '{}' as far as its waiting work fits.",
+            input.framework_label(&framework.id),
+            answer.role
+        );
+    }
 }
 
 /// The built-in frameworks have no scheduler that an operator could look at or change, so they get other advice.
@@ -299,100 +313,5 @@ fn explain_unused_role<'a>(
         agents: 0,
         and: Vec::new(),
         or: Vec::new(),
-    }
-}
-
-fn cluster_details(input: &ExplainInput, role: Option<&str>, n_left_out: usize) -> Vec<Detail> {
-    let mut details = vec![Detail::new("agents", agent_counts_text(input))];
-    let mut total = Quantities::new();
-    let mut used = Quantities::new();
-    let mut offered = Quantities::new();
-    let mut free = Quantities::new();
-    for agent in input.state.agents().filter(|agent| agent.is_registered()) {
-        total.add_resources(&agent.total);
-        used.add_resources(&agent.allocated);
-        offered.add_resources(&agent.offered);
-    }
-    for agent in &input.view.agents {
-        free.add_resources(&agent.available);
-    }
-    let sums = [
-        ("total", total),
-        ("used", used),
-        ("offered", offered),
-        ("free", free),
-    ];
-    for (name, sum) in sums {
-        details.push(Detail::new(name, amounts_text(&sum)));
-    }
-    if let Some(role) = role {
-        details.push(Detail::new("role", quota_text(input, role)));
-    }
-    if n_left_out > 0 {
-        details.push(Detail::new("left out", count_text(n_left_out, "answer")));
-    }
-    details
-}
-
-/// The consumption, quota and weight of a role, as text.
-fn quota_text(input: &ExplainInput, name: &str) -> String {
-    let top = role::top(name);
-    let consumption = input.state.consumed_quotas(&[top].into());
-    let consumption = consumption
-        .get(top)
-        .map(|consumption| consumption.including_offers())
-        .unwrap_or_default();
-    let quota = input.state.quota_of(top);
-    let mut text = format!("'{top}' has {}", amounts_text(&consumption));
-    if !quota.guarantees.is_empty() {
-        text.push_str(&format!(", guaranteed {}", quota.guarantees));
-    }
-    if !quota.limits.is_empty() {
-        let limits = quota
-            .limits
-            .iter()
-            .map(|(name, limit)| format!("{name}:{limit}"));
-        let limits: Vec<String> = limits.collect();
-        text.push_str(&format!(", limited to {}", limits.join("; ")));
-    }
-    let weight = input.state.weight_of(name);
-    text.push_str(&format!("; weight {weight}"));
-    text
-}
-
-/// The number of agents in each condition, as text.
-fn agent_counts_text(input: &ExplainInput) -> String {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for agent in input.state.agents() {
-        let is_attached = input.local.attached_agents.contains(&agent.id);
-        let condition = match agent.phase {
-            AgentPhase::Unreachable { .. } => "unreachable",
-            AgentPhase::Down { .. } => "down for maintenance",
-            AgentPhase::Registered => match allocation::withhold_reason(agent, is_attached) {
-                None => "active",
-                Some(reason) => not_offered_reason_text(reason),
-            },
-        };
-        *counts.entry(condition).or_default() += 1;
-    }
-    if counts.is_empty() {
-        return "none".to_owned();
-    }
-    let counts = counts
-        .iter()
-        .map(|(condition, n)| format!("{n} {condition}"));
-    counts.collect::<Vec<_>>().join(", ")
-}
-
-/// Returns the reason why an agent's resources are not offered, as a phrase that follows the agent's name and "is".
-pub(super) fn not_offered_reason_text(reason: WithholdReason) -> &'static str {
-    match reason {
-        WithholdReason::Draining => "draining",
-        WithholdReason::Drained => "drained",
-        WithholdReason::Deactivated => "deactivated",
-        WithholdReason::NotAttached => "not connected",
-        WithholdReason::Silent => "not responding",
-        WithholdReason::InventoryDue => "still to report its tasks after a restore",
-        WithholdReason::Faulty => "unable to run new tasks",
     }
 }

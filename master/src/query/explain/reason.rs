@@ -13,8 +13,8 @@ use regency_state::model::{Framework, FrameworkPhase, Offer};
 use regency_types::{ClusterTime, FrameworkId};
 
 use super::ExplainInput;
+use super::details::not_offered_reason_text;
 use super::formatting::{amounts_text, count_text, short_duration};
-use super::offers::not_offered_reason_text;
 
 /// Maximum number of roles that the sentence about guarantees names.
 const LISTED_GUARANTEES_MAX: usize = 3;

@@ -2,10 +2,12 @@
 //!
 //! They depend only on the replicated state, so all masters send the same events.
 
+mod update_origin;
+
 use std::sync::Arc;
 
 use prost::Message;
-use regency_state::model::{Agent, Capabilities, Executor, Framework, StatusReason, Task};
+use regency_state::model::{Agent, Capabilities, Executor, Framework, Task};
 use regency_state::{Change, State};
 use regency_types::{FrameworkId, TaskState, WallTime};
 use regency_wire::events::HEARTBEAT_INTERVAL_SECONDS;
@@ -13,8 +15,8 @@ use regency_wire::v1::TaskStatus;
 use regency_wire::v1::master::Event;
 use regency_wire::v1::master::event::{self, Type};
 use regency_wire::v1::master::response::{get_agents, get_frameworks};
-use regency_wire::v1::task_status::Reason;
 
+pub use self::update_origin::UpdateOrigin;
 use super::{agents, frameworks};
 use crate::query::status::{from_master_decision, reported_state, time_info};
 use crate::query::task::{self, last_agent_status};
@@ -78,8 +80,8 @@ pub enum OperatorEvent {
         task: Arc<Task>,
         /// The capabilities of the task's framework at the time of the event.
         capabilities: Capabilities,
-        /// The reason and time, if the masters set the state themselves.
-        master_decision: Option<(Option<StatusReason>, WallTime)>,
+        /// The origin of the task's new status.
+        origin: UpdateOrigin,
     },
 }
 
@@ -136,6 +138,63 @@ impl OperatorEvent {
         };
         RECORD_BYTES + shared_bytes
     }
+
+    /// Mesos' name of its type in lower case.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        let event_type = match self {
+            Self::Event(event) => event.r#type(),
+            Self::IdleAgentAdded(_) => Type::AgentAdded,
+            Self::TaskAdded { .. } => Type::TaskAdded,
+            Self::TaskUpdated { .. } => Type::TaskUpdated,
+        };
+        match event_type {
+            Type::TaskAdded => "task_added",
+            Type::TaskUpdated => "task_updated",
+            Type::AgentAdded => "agent_added",
+            Type::AgentRemoved => "agent_removed",
+            Type::FrameworkAdded => "framework_added",
+            Type::FrameworkUpdated => "framework_updated",
+            Type::FrameworkRemoved => "framework_removed",
+            Type::Unknown | Type::Subscribed | Type::Heartbeat => "other",
+        }
+    }
+
+    /// Builds the event's message.
+    #[must_use]
+    pub fn event(&self) -> Event {
+        match self {
+            Self::Event(event) => Event::clone(event),
+            Self::IdleAgentAdded(agent) => agent_added(agents::encode_with_usage(
+                agent,
+                &ResourceUsage::default(),
+                !agent.deactivated,
+            )),
+            Self::TaskAdded { task, capabilities } => Event {
+                task_added: Some(event::TaskAdded {
+                    task: task::encode(task, capabilities),
+                }),
+                ..empty_event(Type::TaskAdded)
+            },
+            Self::TaskUpdated {
+                task,
+                capabilities,
+                origin,
+            } => Event {
+                task_updated: Some(event::TaskUpdated {
+                    framework_id: (&task.key.framework).into(),
+                    status: match *origin {
+                        UpdateOrigin::Agent => newest_status(task, capabilities),
+                        UpdateOrigin::Masters { reason, at } => {
+                            from_master_decision(task, reason, capabilities, at)
+                        }
+                    },
+                    state: reported_state(task.state, capabilities).number(),
+                }),
+                ..empty_event(Type::TaskUpdated)
+            },
+        }
+    }
 }
 
 /// The events of the step from one state to the next, in order.
@@ -170,15 +229,12 @@ fn event_for_change(
             before: old,
             after: task,
         } => {
-            let master_decision = match update_origin(&old, &task, after)? {
-                UpdateOrigin::Agent => None,
-                UpdateOrigin::Masters(reason) => Some((reason, after.wall())),
-            };
+            let origin = update_origin::infer(&old, &task, after)?;
             let capabilities = capabilities(&task);
             return Some(OperatorEvent::TaskUpdated {
                 task,
                 capabilities,
-                master_decision,
+                origin,
             });
         }
         Change::AgentAdded(agent)
@@ -242,120 +298,6 @@ fn framework_summary(framework: &Framework) -> get_frameworks::Framework {
         // Zero in Mesos, too.
         unregistered_time: Some(time_info(WallTime(0))),
         ..frameworks::summary(framework, framework.is_subscribed())
-    }
-}
-
-/// The origin of a task's new status.
-enum UpdateOrigin {
-    /// An update sent by the task's agent.
-    Agent,
-    /// A state set by the masters, with the reason.
-    Masters(Option<StatusReason>),
-}
-
-/// The origin of a task's change; `None` if it causes no event. As in Mesos, a status from the agent is an event only if
-/// it has a new state or a check result.
-fn update_origin(old: &Task, new: &Task, after: &State) -> Option<UpdateOrigin> {
-    if old.status != new.status
-        && let Some(status) = last_agent_status(new)
-    {
-        let is_check_result = matches!(
-            status.reason(),
-            Reason::TaskCheckStatusUpdated | Reason::TaskHealthCheckStatusUpdated
-        );
-        let has_new_state = last_agent_status(old).is_none_or(|last| last.state != status.state);
-        let is_reachable_again = old.state != new.state && old.state == TaskState::Unreachable;
-        return (is_check_result || has_new_state || is_reachable_again)
-            .then_some(UpdateOrigin::Agent);
-    }
-    if old.state == new.state {
-        return None;
-    }
-    infer_master_decision(old, new, after)
-}
-
-/// Infers why the masters changed the state of a task that has no new status from its agent.
-///
-/// `None` if they did not: an agent reports a task's newest state immediately, but holds the status back until the
-/// framework has acknowledged the earlier ones. That status causes the event when it arrives.
-fn infer_master_decision(old: &Task, new: &Task, after: &State) -> Option<UpdateOrigin> {
-    let is_framework_removed = after.framework(&new.key.framework).is_none();
-    let will_agent_send_no_status = new.is_lost_by_agent;
-    let is_reachable_again = old.state == TaskState::Unreachable;
-    let may_agent_hold_status_back = new.unacked.is_some();
-    let set_by_masters = |reason| Some(UpdateOrigin::Masters(Some(reason)));
-    let set_by_masters_without_reason = Some(UpdateOrigin::Masters(None));
-    match new.state {
-        TaskState::Unreachable => set_by_masters(StatusReason::AgentRemoved),
-        TaskState::Killed if is_framework_removed => set_by_masters(StatusReason::FrameworkRemoved),
-        TaskState::GoneByOperator if will_agent_send_no_status => {
-            set_by_masters(StatusReason::AgentRemovedByOperator)
-        }
-        TaskState::Lost | TaskState::Gone | TaskState::Unknown => set_by_masters_without_reason,
-        _ if is_reachable_again => set_by_masters(StatusReason::AgentReregistered),
-        TaskState::Error | TaskState::Dropped if !may_agent_hold_status_back => {
-            set_by_masters_without_reason
-        }
-        _ => None,
-    }
-}
-
-impl OperatorEvent {
-    /// Mesos' name of its type in lower case.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        let event_type = match self {
-            Self::Event(event) => event.r#type(),
-            Self::IdleAgentAdded(_) => Type::AgentAdded,
-            Self::TaskAdded { .. } => Type::TaskAdded,
-            Self::TaskUpdated { .. } => Type::TaskUpdated,
-        };
-        match event_type {
-            Type::TaskAdded => "task_added",
-            Type::TaskUpdated => "task_updated",
-            Type::AgentAdded => "agent_added",
-            Type::AgentRemoved => "agent_removed",
-            Type::FrameworkAdded => "framework_added",
-            Type::FrameworkUpdated => "framework_updated",
-            Type::FrameworkRemoved => "framework_removed",
-            Type::Unknown | Type::Subscribed | Type::Heartbeat => "other",
-        }
-    }
-
-    /// Builds the event's message.
-    #[must_use]
-    pub fn event(&self) -> Event {
-        match self {
-            Self::Event(event) => Event::clone(event),
-            Self::IdleAgentAdded(agent) => agent_added(agents::encode_with_usage(
-                agent,
-                &ResourceUsage::default(),
-                !agent.deactivated,
-            )),
-            Self::TaskAdded { task, capabilities } => Event {
-                task_added: Some(event::TaskAdded {
-                    task: task::encode(task, capabilities),
-                }),
-                ..empty_event(Type::TaskAdded)
-            },
-            Self::TaskUpdated {
-                task,
-                capabilities,
-                master_decision,
-            } => Event {
-                task_updated: Some(event::TaskUpdated {
-                    framework_id: (&task.key.framework).into(),
-                    status: match master_decision {
-                        None => newest_status(task, capabilities),
-                        Some((reason, at)) => {
-                            from_master_decision(task, *reason, capabilities, *at)
-                        }
-                    },
-                    state: reported_state(task.state, capabilities).number(),
-                }),
-                ..empty_event(Type::TaskUpdated)
-            },
-        }
     }
 }
 
