@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
+use regency_state::State;
 use regency_types::{AgentId, FrameworkId};
 use serde_json::{Value, json};
 
@@ -116,71 +117,82 @@ impl OperatorAction {
 
     fn effect<'a>(&self, context: &'a PageContext) -> Option<ActionEffect<'a>> {
         let state = context.state();
-        let is_active = |row: &TaskRow<'_>| !row.task.is_terminal();
-        Some(match self {
-            Self::Kill { framework, task } => {
-                let row = TaskRow::find(state, framework, task)?;
-                let description = if is_active(&row) {
-                    "This kills the task, after its grace period if it does not stop. Its framework is sent \
-                     TASK_KILLED and may launch a replacement."
-                } else {
-                    "The task has ended already."
-                };
-                ActionEffect {
-                    target_name: row.task.key.task.as_str(),
-                    description: description.to_owned(),
-                    killed_tasks: if is_active(&row) {
-                        vec![row]
-                    } else {
-                        Vec::new()
-                    },
-                }
-            }
-            Self::Teardown(id) => {
-                let framework = state.framework(&FrameworkId::new(id).ok()?)?;
-                let killed_tasks: Vec<_> = TaskRow::for_framework(state, framework)
-                    .filter(is_active)
-                    .collect();
-                let agents: BTreeSet<_> = killed_tasks.iter().map(|row| &row.task.agent).collect();
-                let description = format!(
-                    "This kills {} on {} and removes the framework. It cannot be undone: the framework can never \
-                     subscribe with this ID again.",
-                    count_text(killed_tasks.len(), "task"),
-                    count_text(agents.len(), "agent"),
-                );
-                ActionEffect {
-                    target_name: &framework.spec.name,
-                    description,
-                    killed_tasks,
-                }
-            }
-            Self::Drain(id) => {
-                let agent = state.agent(&AgentId::new(id).ok()?)?;
-                let killed_tasks: Vec<_> =
-                    TaskRow::for_agent(state, agent).filter(is_active).collect();
-                let frameworks: BTreeSet<_> =
-                    killed_tasks.iter().map(|row| &row.framework.id).collect();
-                let description = format!(
-                    "This kills {} of {}, each with its own grace period. Nothing is offered on the agent until it is \
-                     reactivated. Its reservations and volumes stay.",
-                    count_text(killed_tasks.len(), "task"),
-                    count_text(frameworks.len(), "framework"),
-                );
-                ActionEffect {
-                    target_name: &agent.spec.hostname,
-                    description,
-                    killed_tasks,
-                }
-            }
-            Self::Reactivate(id) => {
-                let agent = state.agent(&AgentId::new(id).ok()?)?;
-                let description = "The resources of the agent are offered to frameworks again.";
-                ActionEffect {
-                    target_name: &agent.spec.hostname,
-                    description: description.to_owned(),
-                    killed_tasks: Vec::new(),
-                }
-            }
+        match self {
+            Self::Kill { framework, task } => ActionEffect::for_kill(state, framework, task),
+            Self::Teardown(id) => ActionEffect::for_teardown(state, id),
+            Self::Drain(id) => ActionEffect::for_drain(state, id),
+            Self::Reactivate(id) => ActionEffect::for_reactivation(state, id),
+        }
+    }
+}
+
+impl<'a> ActionEffect<'a> {
+    fn for_kill(state: &'a State, framework: &str, task: &str) -> Option<Self> {
+        let row = TaskRow::find(state, framework, task)?;
+        let description = if is_active(&row) {
+            "This kills the task, after its grace period if it does not stop. Its framework is sent \
+             TASK_KILLED and may launch a replacement."
+        } else {
+            "The task has ended already."
+        };
+        Some(Self {
+            target_name: row.task.key.task.as_str(),
+            description: description.to_owned(),
+            killed_tasks: if is_active(&row) {
+                vec![row]
+            } else {
+                Vec::new()
+            },
         })
     }
+
+    fn for_teardown(state: &'a State, id: &str) -> Option<Self> {
+        let framework = state.framework(&FrameworkId::new(id).ok()?)?;
+        let killed_tasks: Vec<_> = TaskRow::for_framework(state, framework)
+            .filter(is_active)
+            .collect();
+        let agents: BTreeSet<_> = killed_tasks.iter().map(|row| &row.task.agent).collect();
+        let description = format!(
+            "This kills {} on {} and removes the framework. It cannot be undone: the framework can never \
+             subscribe with this ID again.",
+            count_text(killed_tasks.len(), "task"),
+            count_text(agents.len(), "agent"),
+        );
+        Some(Self {
+            target_name: &framework.spec.name,
+            description,
+            killed_tasks,
+        })
+    }
+
+    fn for_drain(state: &'a State, id: &str) -> Option<Self> {
+        let agent = state.agent(&AgentId::new(id).ok()?)?;
+        let killed_tasks: Vec<_> = TaskRow::for_agent(state, agent).filter(is_active).collect();
+        let frameworks: BTreeSet<_> = killed_tasks.iter().map(|row| &row.framework.id).collect();
+        let description = format!(
+            "This kills {} of {}, each with its own grace period. Nothing is offered on the agent until it is \
+             reactivated. Its reservations and volumes stay.",
+            count_text(killed_tasks.len(), "task"),
+            count_text(frameworks.len(), "framework"),
+        );
+        Some(Self {
+            target_name: &agent.spec.hostname,
+            description,
+            killed_tasks,
+        })
+    }
+
+    fn for_reactivation(state: &'a State, id: &str) -> Option<Self> {
+        let agent = state.agent(&AgentId::new(id).ok()?)?;
+        let description = "The resources of the agent are offered to frameworks again.";
+        Some(Self {
+            target_name: &agent.spec.hostname,
+            description: description.to_owned(),
+            killed_tasks: Vec::new(),
+        })
+    }
+}
+
+fn is_active(row: &TaskRow<'_>) -> bool {
+    !row.task.is_terminal()
 }

@@ -48,6 +48,20 @@ struct InstanceAxis {
 }
 
 impl InstanceAxis {
+    /// With counts up to 4 and a maximum of 100 instances, the axis covers 20, and so ends at 25.
+    fn fitting(status: &AutoscaleStatus, instances_max: u32) -> Self {
+        let samples = &status.samples;
+        let highest_count = samples
+            .iter()
+            .map(|sample| f64::from(sample.count))
+            .fold(1.0, f64::max);
+        let highest_demand_or_bound = samples
+            .iter()
+            .filter_map(|sample| demand(status, sample))
+            .fold(f64::from(instances_max), f64::max);
+        Self::above(highest_demand_or_bound.clamp(highest_count, highest_count * HEADROOM_FACTOR))
+    }
+
     /// An axis that ends above `highest`, with ticks at whole numbers.
     /// For 12, the step is 3 and the top is 15.
     fn above(highest: f64) -> Self {
@@ -74,41 +88,11 @@ impl InstanceAxis {
 
 /// The load as an area, in the instances that it needs, and the count as a line on the same scale.
 fn chart(status: &AutoscaleStatus, bounds: &RangeInclusive<u32>) -> Markup {
-    let samples = &status.samples;
-    let [first, .., last] = &samples[..] else {
+    let [first, .., last] = &status.samples[..] else {
         return html! {};
     };
-    let demand = |sample: &LoadSample| Some(sample.load? / status.target);
-    let highest_count = samples
-        .iter()
-        .map(|sample| f64::from(sample.count))
-        .fold(1.0, f64::max);
-    let highest_demand_or_bound = samples
-        .iter()
-        .filter_map(demand)
-        .fold(f64::from(*bounds.end()), f64::max);
-    let axis = InstanceAxis::above(
-        highest_demand_or_bound.clamp(highest_count, highest_count * HEADROOM_FACTOR),
-    );
-    let span_ms = last.at_ms.saturating_sub(first.at_ms).max(1);
-    let x = |sample: &LoadSample| {
-        100.0 * sample.at_ms.saturating_sub(first.at_ms) as f64 / span_ms as f64
-    };
-
-    let mut demand_path = String::new();
-    let mut count_path = format!("M0 {}", axis.y(first.count.into()));
-    // Each sample covers the time since the previous one.
-    for (previous, sample) in samples.iter().zip(&samples[1..]) {
-        if let Some(instances) = demand(sample) {
-            demand_path += &format!(
-                "M{:.2} 100V{}H{:.2}V100",
-                x(previous),
-                axis.y(instances),
-                x(sample)
-            );
-        }
-        count_path += &format!("V{}H{:.2}", axis.y(sample.count.into()), x(sample));
-    }
+    let axis = InstanceAxis::fitting(status, *bounds.end());
+    let paths = ChartPaths::new(status, &axis, first, last);
     html! {
         div.chart aria-hidden="true" {
             svg {
@@ -119,8 +103,8 @@ fn chart(status: &AutoscaleStatus, bounds: &RangeInclusive<u32>) -> Markup {
                 }
                 // Only the paths are stretched to the width of the page, not the labels.
                 svg viewBox="0 0 100 100" preserveAspectRatio="none" {
-                    path.load d=(demand_path) {}
-                    path.instances d=(count_path) {}
+                    path.load d=(paths.demand) {}
+                    path.instances d=(paths.count) {}
                 }
                 @if bounds.start() < bounds.end() { (bound_line(&axis, "min", *bounds.start())) }
                 (bound_line(&axis, "max", *bounds.end()))
@@ -131,8 +115,52 @@ fn chart(status: &AutoscaleStatus, bounds: &RangeInclusive<u32>) -> Markup {
             li { (swatch(Colour::Primary)) "instances: " (status.count) }
             li {
                 (swatch(Colour::Secondary)) "needed by the load: "
-                @if let Some(instances) = demand(last) { (format!("{instances:.1}")) } @else { "unknown" }
+                @if let Some(instances) = demand(status, last) { (format!("{instances:.1}")) } @else { "unknown" }
             }
+        }
+    }
+}
+
+fn demand(status: &AutoscaleStatus, sample: &LoadSample) -> Option<f64> {
+    Some(sample.load? / status.target)
+}
+
+struct ChartPaths {
+    demand: String,
+    count: String,
+}
+
+impl ChartPaths {
+    /// The samples `first` and `last` are at the left and the right edge.
+    fn new(
+        status: &AutoscaleStatus,
+        axis: &InstanceAxis,
+        first: &LoadSample,
+        last: &LoadSample,
+    ) -> Self {
+        let samples = &status.samples;
+        let span_ms = last.at_ms.saturating_sub(first.at_ms).max(1);
+        let x = |sample: &LoadSample| {
+            100.0 * sample.at_ms.saturating_sub(first.at_ms) as f64 / span_ms as f64
+        };
+
+        let mut demand_path = String::new();
+        let mut count_path = format!("M0 {}", axis.y(first.count.into()));
+        // Each sample covers the time since the previous one.
+        for (previous, sample) in samples.iter().zip(&samples[1..]) {
+            if let Some(instances) = demand(status, sample) {
+                demand_path += &format!(
+                    "M{:.2} 100V{}H{:.2}V100",
+                    x(previous),
+                    axis.y(instances),
+                    x(sample)
+                );
+            }
+            count_path += &format!("V{}H{:.2}", axis.y(sample.count.into()), x(sample));
+        }
+        Self {
+            demand: demand_path,
+            count: count_path,
         }
     }
 }
