@@ -30,33 +30,43 @@ pub(crate) async fn report_process(
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         period.tick().await;
-        let wall = cx.clock.wall();
-        let access = cx.access.status();
-        let access_notices = access
-            .notice()
-            .into_iter()
-            .chain(access.acls_digest.map(|it| (ACLS_DIGEST_NOTICE, it)));
-        let own_tls_notices = cx.tls.status().notices(wall.0);
-        let link_tls_notices = cx.clusters.tls_notices(wall.0);
-        // If two notices have the same kind, the later one is kept. Notices about the TLS files for links to other
-        // clusters therefore go first, so that a notice about the master's own TLS files replaces them.
-        let entries = link_tls_notices
-            .into_iter()
-            .chain(own_tls_notices)
-            .chain(access_notices)
-            .chain(cx.clusters.notice())
-            .chain([
-                flags::shared_flags_notice(&shared_flags),
-                peers::ancestors_notice(&ancestors(&cx)),
-            ])
-            .chain(foreign_master_notices.borrow().clone())
-            .chain(reachability.notices())
-            .chain(cx.secret_keys.notice(&cx.consensus.state().get().state));
-        let notices: Notices = entries
-            .map(|(kind, text)| (kind.to_owned(), text))
-            .collect();
-        cx.consensus.report_process(ProcessReport { wall, notices });
+        let report = current_report(&cx, &shared_flags, &reachability, &foreign_master_notices);
+        cx.consensus.report_process(report);
     }
+}
+
+fn current_report(
+    cx: &MasterContext,
+    shared_flags: &SharedFlags,
+    reachability: &AgentReachability,
+    foreign_master_notices: &watch::Receiver<Vec<(&'static str, String)>>,
+) -> ProcessReport {
+    let wall = cx.clock.wall();
+    let access = cx.access.status();
+    let access_notices = access
+        .notice()
+        .into_iter()
+        .chain(access.acls_digest.map(|it| (ACLS_DIGEST_NOTICE, it)));
+    let own_tls_notices = cx.tls.status().notices(wall.0);
+    let link_tls_notices = cx.clusters.tls_notices(wall.0);
+    // If two notices have the same kind, the later one is kept. Notices about the TLS files for links to other
+    // clusters therefore go first, so that a notice about the master's own TLS files replaces them.
+    let entries = link_tls_notices
+        .into_iter()
+        .chain(own_tls_notices)
+        .chain(access_notices)
+        .chain(cx.clusters.notice())
+        .chain([
+            flags::shared_flags_notice(shared_flags),
+            peers::ancestors_notice(&ancestors(cx)),
+        ])
+        .chain(foreign_master_notices.borrow().clone())
+        .chain(reachability.notices())
+        .chain(cx.secret_keys.notice(&cx.consensus.state().get().state));
+    let notices: Notices = entries
+        .map(|(kind, text)| (kind.to_owned(), text))
+        .collect();
+    ProcessReport { wall, notices }
 }
 
 /// The clusters from whose backups this one descends.

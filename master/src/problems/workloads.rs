@@ -40,51 +40,65 @@ pub(super) fn service_problems(observations: &Observations<'_>) -> Vec<Problem> 
 
 pub(super) fn framework_problems(observations: &Observations<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let stats = observations.stats;
-    let mut add = |runbook, subject: &str, text: String| {
-        problems.push(problem(ProblemArea::Frameworks, runbook, subject, text))
-    };
-    let age = stats.update_age_max(observations.now);
-    if age > UPDATE_AGE_MAX {
+    problems.extend(unacknowledged_update(observations));
+    problems.extend(slow_reader(observations));
+    if observations.sees_frameworks {
+        problems.extend(starving_roles(observations));
+        problems.extend(declining_frameworks(observations));
+    }
+    problems
+}
+
+fn unacknowledged_update(observations: &Observations<'_>) -> Option<Problem> {
+    let age = observations.stats.update_age_max(observations.now);
+    (age > UPDATE_AGE_MAX).then(|| {
         let message = format!(
             "a framework has not acknowledged a status update for {}",
             short_duration(age.to_std())
         );
-        add("updates-unacknowledged", "cluster", message);
+        framework_problem("updates-unacknowledged", "cluster", message)
+    })
+}
+
+fn slow_reader(observations: &Observations<'_>) -> Option<Problem> {
+    (observations.stream_buffer_used_ratio > STREAM_BUFFER_USED_MAX).then(|| {
+        let message = "a framework does not keep up with its events".to_owned();
+        framework_problem("framework-reads-slowly", "cluster", message)
+    })
+}
+
+fn starving_roles(observations: &Observations<'_>) -> Vec<Problem> {
+    let mut longest_wait_by_role = BTreeMap::new();
+    let frameworks = observations.stats.waiting(observations.now);
+    for waiting in frameworks.filter(|it| it.waited > ROLE_WAIT_MAX) {
+        let longest = longest_wait_by_role
+            .entry(waiting.role)
+            .or_insert(waiting.waited);
+        *longest = waiting.waited.max(*longest);
     }
-    if observations.stream_buffer_used_ratio > STREAM_BUFFER_USED_MAX {
-        add(
-            "framework-reads-slowly",
-            "cluster",
-            "a framework does not keep up with its events".to_owned(),
+    let problems = longest_wait_by_role.into_iter().map(|(role, waited)| {
+        let message = format!(
+            "role {role} has waited {} for an offer",
+            short_duration(waited.to_std())
         );
-    }
-    if observations.sees_frameworks {
-        let mut longest_wait_by_role = BTreeMap::new();
-        for waiting in stats
-            .waiting(observations.now)
-            .filter(|it| it.waited > ROLE_WAIT_MAX)
-        {
-            let longest = longest_wait_by_role
-                .entry(waiting.role)
-                .or_insert(waiting.waited);
-            *longest = waiting.waited.max(*longest);
-        }
-        for (role, waited) in longest_wait_by_role {
-            let message = format!(
-                "role {role} has waited {} for an offer",
-                short_duration(waited.to_std())
-            );
-            add("role-waits", role, message);
-        }
-        for id in stats.declining(observations.now) {
-            let name = observations
-                .state
-                .framework(id)
-                .map_or(id.as_str(), |it| &it.spec.name);
-            let message = format!("framework {name} declines every offer while others wait");
-            add("framework-declines-all", name, message);
-        }
+        framework_problem("role-waits", role, message)
+    });
+    problems.collect()
+}
+
+fn declining_frameworks(observations: &Observations<'_>) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for id in observations.stats.declining(observations.now) {
+        let name = observations
+            .state
+            .framework(id)
+            .map_or(id.as_str(), |it| &it.spec.name);
+        let message = format!("framework {name} declines every offer while others wait");
+        problems.push(framework_problem("framework-declines-all", name, message));
     }
     problems
+}
+
+fn framework_problem(runbook: &str, subject: &str, message: String) -> Problem {
+    problem(ProblemArea::Frameworks, runbook, subject, message)
 }

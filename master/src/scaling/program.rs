@@ -4,7 +4,7 @@
 //! runs it once, in a process group of its own.
 
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -12,7 +12,7 @@ use regency_scaling::program::{Operation, ProgramCall, ProgramError, ProgramSett
 use regency_types::DurationMs;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
-use tokio::process::Command;
+use tokio::process::{Child, ChildStderr, ChildStdout, Command};
 use tokio::time::{sleep, timeout};
 
 use crate::flags::{MasterFlags, ScalingFlags};
@@ -74,52 +74,13 @@ impl MachineProgram {
         result.map_err(ProgramError)
     }
 
-    async fn run(
-        &self,
-        ProgramCall {
-            operation,
-            environment,
-        }: &ProgramCall,
-    ) -> anyhow::Result<String> {
-        let mut child = Command::new(&self.path)
-            .arg(operation.verb())
-            .args(operation.machine())
-            .envs(environment)
-            .env("MACHINE_CLUSTER", &self.cluster)
-            // The program must not notify systemd in the master's name.
-            .env_remove("NOTIFY_SOCKET")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0)
-            .spawn()
-            .with_context(|| format!("cannot start {}", self.path.display()))?;
+    async fn run(&self, call: &ProgramCall) -> anyhow::Result<String> {
+        let mut child = self.spawn(call)?;
         let stdout = child.stdout.take().context("no pipes")?;
         let stderr = child.stderr.take().context("no pipes")?;
-        let mut output = Vec::new();
-        let mut error_output = Vec::new();
         let limit = self.flags.machine_program_timeout;
-        // Reads the output until both pipes close, but for at most `PIPE_WAIT` after the exit.
-        let exit = timeout(limit, async {
-            let read_pipes = async {
-                tokio::try_join!(
-                    read_tail(stdout, &mut output, OUTPUT_BYTES_MAX),
-                    read_tail(stderr, &mut error_output, ERROR_BYTES_MAX)
-                )
-            };
-            let pipe_deadline = async {
-                // The exit status is read again below.
-                drop(child.wait().await);
-                sleep(PIPE_WAIT).await;
-            };
-            tokio::select! {
-                biased;
-                read = read_pipes => drop(read?),
-                () = pipe_deadline => {}
-            }
-            child.wait().await
-        });
-        let Ok(status) = exit.await else {
+        let exit = timeout(limit, collect_output(&mut child, stdout, stderr));
+        let Ok(output) = exit.await else {
             if let Some(group) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
                 kill_process_group(group, Signal::KILL)
                     .context("it hangs, and cannot be killed")?;
@@ -129,24 +90,80 @@ impl MachineProgram {
                 humantime::format_duration(limit)
             );
         };
-        let status = status?;
-        let error_output = String::from_utf8_lossy(&error_output);
-        ensure!(
-            status.success(),
-            "{status}; {}",
-            error_output
-                .split_whitespace()
-                .collect::<Vec<_>>()
-                .join(" ")
-        );
-        // A list without its beginning would omit machines.
-        let may_be_cut_list = *operation == Operation::List && output.len() >= OUTPUT_BYTES_MAX;
-        ensure!(
-            !may_be_cut_list,
-            "it printed {OUTPUT_BYTES_MAX} bytes or more"
-        );
-        Ok(String::from_utf8_lossy(&output).into_owned())
+        checked_stdout(&call.operation, output?)
     }
+
+    fn spawn(&self, call: &ProgramCall) -> anyhow::Result<Child> {
+        Command::new(&self.path)
+            .arg(call.operation.verb())
+            .args(call.operation.machine())
+            .envs(&call.environment)
+            .env("MACHINE_CLUSTER", &self.cluster)
+            // The program must not notify systemd in the master's name.
+            .env_remove("NOTIFY_SOCKET")
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .spawn()
+            .with_context(|| format!("cannot start {}", self.path.display()))
+    }
+}
+
+/// Waits for the exit. Reads the output until both pipes close, but for at most `PIPE_WAIT` after the exit.
+async fn collect_output(
+    child: &mut Child,
+    stdout: ChildStdout,
+    stderr: ChildStderr,
+) -> std::io::Result<Output> {
+    let mut output = Vec::new();
+    let mut error_output = Vec::new();
+    let read_pipes = async {
+        tokio::try_join!(
+            read_tail(stdout, &mut output, OUTPUT_BYTES_MAX),
+            read_tail(stderr, &mut error_output, ERROR_BYTES_MAX)
+        )
+    };
+    let pipe_deadline = async {
+        // The exit status is read again below.
+        drop(child.wait().await);
+        sleep(PIPE_WAIT).await;
+    };
+    tokio::select! {
+        biased;
+        read = read_pipes => drop(read?),
+        () = pipe_deadline => {}
+    }
+    Ok(Output {
+        status: child.wait().await?,
+        stdout: output,
+        stderr: error_output,
+    })
+}
+
+/// The standard output, unless the program failed or its list of machines was cut.
+fn checked_stdout(operation: &Operation, output: Output) -> anyhow::Result<String> {
+    let Output {
+        status,
+        stdout,
+        stderr,
+    } = output;
+    let error_output = String::from_utf8_lossy(&stderr);
+    ensure!(
+        status.success(),
+        "{status}; {}",
+        error_output
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    );
+    // A list without its beginning would omit machines.
+    let may_be_cut_list = *operation == Operation::List && stdout.len() >= OUTPUT_BYTES_MAX;
+    ensure!(
+        !may_be_cut_list,
+        "it printed {OUTPUT_BYTES_MAX} bytes or more"
+    );
+    Ok(String::from_utf8_lossy(&stdout).into_owned())
 }
 
 /// Reads a pipe to its end, and keeps the last `bytes_max` of it.

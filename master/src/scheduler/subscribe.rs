@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use regency_leader_core::call_order::CallKind;
-use regency_raft_store::ProposeError;
+use regency_raft_store::{ProposeError, ServingGate};
 use regency_runtime::run_to_completion;
 use regency_state::{Command, Outcome, SubscribeFramework, Verdict};
 use regency_types::{FrameworkId, StreamId};
 use regency_wire::ContentType;
-use regency_wire::v1::scheduler::call::Type as CallType;
+use regency_wire::v1::scheduler::call::{Subscribe, Type as CallType};
 use regency_wire::v1::scheduler::{Call, Event};
 use regency_workload::framework::is_builtin_id;
 
@@ -46,23 +46,11 @@ pub(crate) async fn subscribe(
     content: ContentType,
     call: Call,
 ) -> Result<impl Stream<Item = Result<Bytes, Infallible>> + use<>, SubscribeError> {
-    let CallContext { leader, caller, .. } = cx;
+    let leader = cx.leader;
     let Some(subscribe) = call.subscribe else {
         return Err(refused("Expecting 'subscribe' to be present"));
     };
-    let limits = leader.config.pattern_limits;
-    let registration =
-        framework_info::read(FrameworkRegistration::from(&subscribe), limits).map_err(refused)?;
-    if let Some(id) = &registration.framework
-        && is_builtin_id(id.as_str())
-    {
-        return Err(refused(format!(
-            "Framework ID '{id}' is reserved for the services and jobs of the masters"
-        )));
-    }
-    let subject = authorize::acl_subject(cx.access, caller, &registration.spec);
-    permissions::authorize_subscription(&subject, &registration.spec).map_err(refused)?;
-
+    let registration = authorized_registration(cx, &subscribe)?;
     let principal = registration.spec.principal.clone();
     let mut queued_call = None;
     if let Some(id) = &registration.framework {
@@ -98,21 +86,39 @@ pub(crate) async fn subscribe(
         OpenStreamError::NoTerm => failed(CallError::NoLeader),
         OpenStreamError::FailedOver => refused("Framework failed over"),
     })?;
-    // Events wait while leadership is unconfirmed. If this master steps down they are dropped, and the next leader
-    // sends what is outstanding.
     let gate = leader.consensus.gate();
-    let body = body.while_serving(move || {
-        let gate = gate.clone();
-        async move {
-            let may_serve = gate.wait_while_in_doubt().await;
-            // Only for the simulator, which checks that nothing is sent while leadership is unconfirmed.
-            gate.note_send("an event");
-            may_serve
-        }
-    });
+    let body = body.while_serving(move || may_send_event(gate.clone()));
     // When the caller's credential or right is withdrawn, the stream ends. It gets no ERROR event, on which drivers
     // abort: the framework may have a new secret to subscribe with.
     Ok(body.take_until(authorize::permission_revoked(cx, framework)))
+}
+
+fn authorized_registration(
+    cx: CallContext<'_>,
+    subscribe: &Subscribe,
+) -> Result<ParsedRegistration, SubscribeError> {
+    let limits = cx.leader.config.pattern_limits;
+    let registration =
+        framework_info::read(FrameworkRegistration::from(subscribe), limits).map_err(refused)?;
+    if let Some(id) = &registration.framework
+        && is_builtin_id(id.as_str())
+    {
+        return Err(refused(format!(
+            "Framework ID '{id}' is reserved for the services and jobs of the masters"
+        )));
+    }
+    let subject = authorize::acl_subject(cx.access, cx.caller, &registration.spec);
+    permissions::authorize_subscription(&subject, &registration.spec).map_err(refused)?;
+    Ok(registration)
+}
+
+/// Waits while leadership is unconfirmed. If this master steps down, events are dropped, and the next leader sends what
+/// is outstanding.
+async fn may_send_event(gate: ServingGate) -> bool {
+    let may_serve = gate.wait_while_in_doubt().await;
+    // Only for the simulator, which checks that nothing is sent while leadership is unconfirmed.
+    gate.note_send("an event");
+    may_serve
 }
 
 /// Makes the caller the owner of a framework that has none, and fails if another principal owns it.

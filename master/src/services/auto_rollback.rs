@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use regency_services::auto_rollback;
-use regency_services::request::Context;
+use regency_services::request::{Context, Plan};
 use regency_state::{Audited, Command, WriteDocuments};
 
 use super::ServiceRounds;
@@ -67,30 +67,39 @@ impl Rounds for RollbackRounds {
                 wall,
             },
         );
-        let error = match plan {
-            Err(error) => error.to_string(),
-            Ok(plan) => {
-                let command = Command::Audited(Audited {
-                    principal: rollback.author.map(str::to_owned),
-                    action: "auto_roll_back".to_owned(),
-                    object: audit::abbreviated_list(&plan.deployment.scope),
-                    command: Some(Box::new(Command::WriteDocuments(WriteDocuments {
-                        writes: plan.writes,
-                    }))),
-                });
-                match cx.commit(command).await {
-                    Err(EngineError::Refused(refusal)) => refusal.to_string(),
-                    Err(error) => return Err(error),
-                    Ok(()) => return Ok(NextRound::AfterPause),
-                }
-            }
+        let result = match plan {
+            Ok(plan) => commit_plan(cx, rollback.author, plan).await?,
+            Err(error) => Err(error.to_string()),
         };
-        tracing::warn!(
-            deployment = deployment.id,
-            error,
-            "cannot roll back deployment"
-        );
-        refused_ids.insert(deployment.id.clone());
+        if let Err(error) = result {
+            tracing::warn!(
+                deployment = deployment.id,
+                error,
+                "cannot roll back deployment"
+            );
+            refused_ids.insert(deployment.id.clone());
+        }
         Ok(NextRound::AfterPause)
+    }
+}
+
+/// The inner error is the state's refusal, after which the rounds go on.
+async fn commit_plan(
+    cx: &RoundContext,
+    author: Option<&str>,
+    plan: Plan,
+) -> Result<Result<(), String>, EngineError> {
+    let command = Command::Audited(Audited {
+        principal: author.map(str::to_owned),
+        action: "auto_roll_back".to_owned(),
+        object: audit::abbreviated_list(&plan.deployment.scope),
+        command: Some(Box::new(Command::WriteDocuments(WriteDocuments {
+            writes: plan.writes,
+        }))),
+    });
+    match cx.commit(command).await {
+        Ok(()) => Ok(Ok(())),
+        Err(EngineError::Refused(refusal)) => Ok(Err(refusal.to_string())),
+        Err(error) => Err(error),
     }
 }
