@@ -4,6 +4,7 @@
 //! A *lane* is one bar of the timeline.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use maud::{Markup, html};
 use regency_state::State;
@@ -28,64 +29,82 @@ pub(super) fn timeline(state: &State) -> Markup {
     }
 }
 
-/// Draws one lane for each master, and one for the *outages*, the times between two terms in which no writes were
-/// possible. Positions are milliseconds since the first recorded change.
-///
-/// A change records when a term began and how long the outage before it lasted, but not when the term ended. The
-/// changes are therefore visited from the newest to the oldest. Each adds a term and an outage, and the start of that
-/// outage is the end of the term that is visited next.
+/// Draws one lane for each master, and one for the *outages*, the times between two terms without writes.
 fn lanes(state: &State) -> Option<Markup> {
     let first_change = state.leader_changes().next()?.wall;
     let since_first = |wall: WallTime| wall.0.saturating_sub(first_change.0) as f64;
     let total_ms = since_first(state.wall());
-    let mut lanes: BTreeMap<NodeId, Vec<Segment>> = BTreeMap::new();
     // A leader records its change only when the agents are back, so the current term may not be among the changes yet.
     let current = state.term()?;
-    let mut term_end = since_first(current.wall);
-    lanes.insert(
-        current.master.node,
-        vec![Segment::new(Colour::Primary, term_end..total_ms)],
-    );
-    let mut outages = Vec::new();
-    let mut leader_replaced_by_later_change = None;
-    let mut has_unrecorded_leaders = false;
+    let mut lanes =
+        Lanes::with_current_term(current.master.node, since_first(current.wall)..total_ms);
     for change in state.leader_changes().rev() {
-        let term_start = since_first(change.wall);
-        // Normally the later change replaces the master that this change elected. Suppose instead that this change
-        // elected master 1, and the later one is from master 2 to master 3. Then master 2 led for a part of this
-        // segment, and was replaced before it recorded its own change.
-        let hides_unrecorded_leader =
-            leader_replaced_by_later_change.is_some_and(|node| node != change.to.node);
+        lanes.add_earlier_change(change, since_first(change.wall));
+    }
+    Some(html! {
+        div.card.lanes role="img" aria-label="Which master led when; the list below has the same in words" {
+            @for (node, segments) in lanes.terms {
+                span { "master " (node) }
+                (bar(total_ms, segments))
+            }
+            span { "no writes" }
+            (bar(total_ms, lanes.outages))
+            div.axis.dim { (time_element(first_change)) (time_element(state.wall())) }
+        }
+        @if lanes.has_unrecorded_leaders {
+            p.legend { (swatch(Colour::Secondary)) "for a part of this time: the next leader was replaced before it recorded its change" }
+        }
+    })
+}
+
+/// The segments of the timeline, in milliseconds since the first change.
+///
+/// They are added from the newest to the oldest, because a change does not record when its term ended. A change at
+/// 5000 with an outage of 300 adds the outage 4700..5000, so the term before it ends at 4700.
+struct Lanes {
+    terms: BTreeMap<NodeId, Vec<Segment>>,
+    outages: Vec<Segment>,
+    has_unrecorded_leaders: bool,
+    /// The end of the term that is added next.
+    term_end: f64,
+    /// The master that led at `term_end`, according to the change that replaced it.
+    replaced_leader: Option<NodeId>,
+}
+
+impl Lanes {
+    fn with_current_term(leader: NodeId, span: Range<f64>) -> Self {
+        let term_end = span.start;
+        Self {
+            terms: BTreeMap::from([(leader, vec![Segment::new(Colour::Primary, span)])]),
+            outages: Vec::new(),
+            has_unrecorded_leaders: false,
+            term_end,
+            replaced_leader: None,
+        }
+    }
+
+    fn add_earlier_change(&mut self, change: &LeaderChange, term_start: f64) {
+        self.add_term(change.to.node, term_start);
+        let outage_ms = change.outage().map_or(0.0, |ms| ms.0 as f64);
+        let outage_start = (term_start - outage_ms).max(0.0);
+        self.outages
+            .push(Segment::new(Colour::Bad, outage_start..term_start));
+        self.term_end = outage_start;
+        self.replaced_leader = change.from.as_ref().map(|from| from.node);
+    }
+
+    fn add_term(&mut self, leader: NodeId, term_start: f64) {
+        // If master 1 was elected, and the next change is from 2 to 3, then 2 led in between and recorded no change.
+        let hides_unrecorded_leader = self.replaced_leader.is_some_and(|node| node != leader);
         let colour = if hides_unrecorded_leader {
             Colour::Secondary
         } else {
             Colour::Primary
         };
-        lanes
-            .entry(change.to.node)
-            .or_default()
-            .push(Segment::new(colour, term_start..term_end));
-        has_unrecorded_leaders |= hides_unrecorded_leader;
-        leader_replaced_by_later_change = change.from.as_ref().map(|from| from.node);
-        let outage_ms = change.outage().map_or(0.0, |ms| ms.0 as f64);
-        let outage_start = (term_start - outage_ms).max(0.0);
-        outages.push(Segment::new(Colour::Bad, outage_start..term_start));
-        term_end = outage_start;
+        let segment = Segment::new(colour, term_start..self.term_end);
+        self.terms.entry(leader).or_default().push(segment);
+        self.has_unrecorded_leaders |= hides_unrecorded_leader;
     }
-    Some(html! {
-        div.card.lanes role="img" aria-label="Which master led when; the list below has the same in words" {
-            @for (node, segments) in lanes {
-                span { "master " (node) }
-                (bar(total_ms, segments))
-            }
-            span { "no writes" }
-            (bar(total_ms, outages))
-            div.axis.dim { (time_element(first_change)) (time_element(state.wall())) }
-        }
-        @if has_unrecorded_leaders {
-            p.legend { (swatch(Colour::Secondary)) "for a part of this time: the next leader was replaced before it recorded its change" }
-        }
-    })
 }
 
 fn change_card(change: &LeaderChange) -> Markup {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use regency_api::jobs::{JobSummary, RunState, ScheduleStatus};
+use regency_api::jobs::{JobStatus, JobSummary, RunState, ScheduleStatus};
 use regency_api::routes;
 use regency_jobs::JobId;
 use regency_types::WallTime;
@@ -97,6 +97,24 @@ pub(super) fn job_page(
     });
     // A job in a workflow may be started by the schedules of another job. Those are shown then.
     let scheduled_job = status.scheduled_by.as_ref().unwrap_or(&status.summary);
+    let buttons = html! {
+        (WorkloadVerb::Run.button(context, id))
+        a.button href={ (routes::JOBS) "/" (id) } { "JSON" }
+    };
+    let n_older = history.total.saturating_sub(RUNS_MAX);
+    Some(html! {
+        (heading("Job", id, &badge(latest_state(&status.summary)), &buttons))
+        @if let Some(text) = status.definition["description"].as_str() { p { (clip_text(text)) } }
+        (summary_card(&status, scheduled_job))
+        (workflow::diagram(&Vec::from_iter(nodes), id))
+        (schedule_table(&scheduled_job.schedules))
+        h2 { "Runs" }
+        (runs::table(history.runs, table_query))
+        @if n_older > 0 { p.dim { code { "regency job history " (id) } " lists " (n_older) " older runs." } }
+    })
+}
+
+fn summary_card(status: &JobStatus, scheduled_job: &JobSummary) -> Markup {
     let spec = &status.definition["run"];
     let field = |name: &str| html! { (json_text(&spec[name])) };
     let mem = mebibytes_text(spec["mem"].as_f64().unwrap_or_default());
@@ -109,14 +127,7 @@ pub(super) fn job_page(
             .filter_map(Value::as_str)
             .map(str::to_owned),
     );
-    let buttons = html! {
-        (WorkloadVerb::Run.button(context, id))
-        a.button href={ (routes::JOBS) "/" (id) } { "JSON" }
-    };
-    let n_older = history.total.saturating_sub(RUNS_MAX);
-    Some(html! {
-        (heading("Job", id, &badge(latest_state(&status.summary)), &buttons))
-        @if let Some(text) = status.definition["description"].as_str() { p { (clip_text(text)) } }
+    html! {
         div.card {
             (definition_list(vec![
                 ("Each attempt", html! { (field("cpus")) " cpus, " (mem) " mem" }),
@@ -135,12 +146,7 @@ pub(super) fn job_page(
                 ("Command", command_block(spec["cmd"].as_str(), &args)),
             ]))
         }
-        (workflow::diagram(&Vec::from_iter(nodes), id))
-        (schedule_table(&scheduled_job.schedules))
-        h2 { "Runs" }
-        (runs::table(history.runs, table_query))
-        @if n_older > 0 { p.dim { code { "regency job history " (id) } " lists " (n_older) " older runs." } }
-    })
+    }
 }
 
 fn schedule_table(schedules: &[ScheduleStatus]) -> Markup {

@@ -60,23 +60,7 @@ pub(super) fn query_for_page(context: &PageContext, page: &Page) -> Option<Leade
             context.state().framework(&FrameworkId::new(id).ok()?)?;
             Some(LeaderQuery::Explain(ExplainQuery::Framework(id.clone())))
         }
-        Page::Task { framework, task } => {
-            let record = TaskRow::find(context.state(), framework, task)?.task;
-            if record.is_terminal() {
-                return None;
-            }
-            let needs_explanation = record.state != TaskState::Running || record.kill.is_some();
-            if needs_explanation {
-                return Some(LeaderQuery::Explain(ExplainQuery::Task {
-                    id: task.clone(),
-                    framework: Some(framework.clone()),
-                }));
-            }
-            Some(LeaderQuery::Usage(
-                record.agent.to_string(),
-                Some(record.key.clone()),
-            ))
-        }
+        Page::Task { framework, task } => query_for_task(context, framework, task),
         Page::Agent(id) => context
             .state()
             .agent(&id.parse().ok()?)
@@ -103,6 +87,24 @@ pub(super) fn query_for_page(context: &PageContext, page: &Page) -> Option<Leade
         }
         _ => None,
     }
+}
+
+fn query_for_task(context: &PageContext, framework: &str, task: &str) -> Option<LeaderQuery> {
+    let record = TaskRow::find(context.state(), framework, task)?.task;
+    if record.is_terminal() {
+        return None;
+    }
+    let needs_explanation = record.state != TaskState::Running || record.kill.is_some();
+    if needs_explanation {
+        return Some(LeaderQuery::Explain(ExplainQuery::Task {
+            id: task.to_owned(),
+            framework: Some(framework.to_owned()),
+        }));
+    }
+    Some(LeaderQuery::Usage(
+        record.agent.to_string(),
+        Some(record.key.clone()),
+    ))
 }
 
 /// The leader's response, or the reason why there is none. `None` if the visitor is not authorized.
@@ -136,55 +138,48 @@ async fn fetch_and_render(
     visitor: &Visitor,
     query: &LeaderQuery,
 ) -> Result<Markup, ApiFailure> {
+    let api = &web_state.operator_api;
     Ok(match query {
         LeaderQuery::Explain(query) => {
             let target = query.path(percent_encoded);
-            let Explanation {
-                summary, details, ..
-            } = visitor.get(&web_state.operator_api, &target).await?;
-            html! {
-                @for sentence in summary.lines() { p.note { (clip_text(sentence)) } }
-                @if !details.is_empty() {
-                    details {
-                        summary { "What the allocator sees" }
-                        (definition_list(details.iter().map(|detail| (detail.name.as_str(), html! { (detail.text) })).collect()))
-                    }
-                }
-            }
+            explanation_notes(visitor.get(api, &target).await?)
         }
         LeaderQuery::Usage(agent, task) => {
-            let usage = visitor
-                .get(
-                    &web_state.operator_api,
-                    &format!("{}?agent={}", routes::USAGE, percent_encoded(agent)),
-                )
-                .await?;
+            let target = format!("{}?agent={}", routes::USAGE, percent_encoded(agent));
+            let usage = visitor.get(api, &target).await?;
             super::bars::measured_usage(&usage, task.as_ref())
         }
-        LeaderQuery::Clusters => clusters::cards(
-            &visitor
-                .get(&web_state.operator_api, routes::CLUSTERS)
-                .await?,
-        ),
+        LeaderQuery::Clusters => clusters::cards(&visitor.get(api, routes::CLUSTERS).await?),
         LeaderQuery::Problems => {
-            let response: ProblemReport = visitor
-                .get(&web_state.operator_api, routes::PROBLEMS)
-                .await?;
+            let response: ProblemReport = visitor.get(api, routes::PROBLEMS).await?;
             overview::problem_list(&response.problems)
         }
-        LeaderQuery::AgentGroups => agent_groups::report(
-            &visitor
-                .get(&web_state.operator_api, routes::AGENT_GROUPS)
-                .await?,
-        ),
+        LeaderQuery::AgentGroups => {
+            agent_groups::report(&visitor.get(api, routes::AGENT_GROUPS).await?)
+        }
         LeaderQuery::Queue(app) => launch_queue(web_state, visitor, app).await?,
         LeaderQuery::Autoscale { app, bounds } => {
             let target = format!("{}/{}", routes::AUTOSCALE, percent_encoded(app));
-            let status = visitor.get(&web_state.operator_api, &target).await?;
+            let status = visitor.get(api, &target).await?;
             let queue = launch_queue(web_state, visitor, app).await?;
             html! { (queue) (autoscale::section(&status, bounds)) }
         }
     })
+}
+
+fn explanation_notes(explanation: Explanation) -> Markup {
+    let Explanation {
+        summary, details, ..
+    } = explanation;
+    html! {
+        @for sentence in summary.lines() { p.note { (clip_text(sentence)) } }
+        @if !details.is_empty() {
+            details {
+                summary { "What the allocator sees" }
+                (definition_list(details.iter().map(|detail| (detail.name.as_str(), html! { (detail.text) })).collect()))
+            }
+        }
+    }
 }
 
 /// The number of instances that wait for their launch, with the reason.

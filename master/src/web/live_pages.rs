@@ -6,11 +6,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Bytes;
+use maud::Markup;
 use regency_auth::{Action, Caller};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::leader_query::LeaderQuery;
 use super::page::Page;
 use super::page_context::PageContext;
 use super::table_query::TableQuery;
@@ -73,20 +75,6 @@ impl LivePages {
     }
 }
 
-/// Whether no ACL hides anything on any page, so that the caller may get a rendering made for another principal.
-fn sees_everything(caller: &Caller) -> bool {
-    // These guard the stderr and outputs of runs, pools, and budgets.
-    let actions = [
-        Action::AccessSandboxes,
-        Action::GetQuotas,
-        Action::AdministerCluster,
-    ];
-    ViewFilter::for_caller(caller).hides_nothing()
-        && actions
-            .into_iter()
-            .all(|action| caller.is_allowed_for_all_objects(action))
-}
-
 /// Subscribes to the events of a page; `None` if too many other pages have viewers.
 pub(super) fn subscribe(
     web_state: &WebState,
@@ -120,30 +108,33 @@ pub(super) fn subscribe(
     Some(receiver)
 }
 
+/// Whether no ACL hides anything on any page, so that the caller may get a rendering made for another principal.
+fn sees_everything(caller: &Caller) -> bool {
+    // These guard the stderr and outputs of runs, pools, and budgets.
+    let actions = [
+        Action::AccessSandboxes,
+        Action::GetQuotas,
+        Action::AdministerCluster,
+    ];
+    ViewFilter::for_caller(caller).hides_nothing()
+        && actions
+            .into_iter()
+            .all(|action| caller.is_allowed_for_all_objects(action))
+}
+
 /// Renders a page until it has no viewers.
 async fn render_loop(web_state: WebState, key: RenderingKey, updates: watch::Sender<Bytes>) {
     let mut states = web_state.cx.consensus.state();
-    let mut leader_query_html = None;
-    let mut next_query_time = Instant::now();
-    let mut was_query_denied = false;
+    let mut query_cache = LeaderQueryCache::new();
     let mut has_failed = false;
     while let Some(visitor) = web_state
         .live_pages
         .visitor_or_remove_page(&key, has_failed)
     {
         let mut context = PageContext::for_visitor(&web_state.cx, &visitor).await;
-        // Some pages have a part that only the leader knows, such as why a task waits.
-        match leader_query::query_for_page(&context, &key.page) {
-            None => leader_query_html = None,
-            // The last result stays. A denied query is never repeated, since each denial is logged.
-            Some(_) if was_query_denied || Instant::now() < next_query_time => {}
-            Some(query) => {
-                leader_query_html = leader_query::render_result(&web_state, &visitor, &query).await;
-                was_query_denied = leader_query_html.is_none();
-                next_query_time = Instant::now() + QUERY_INTERVAL;
-            }
-        }
-        context.leader_query_html.clone_from(&leader_query_html);
+        let query = leader_query::query_for_page(&context, &key.page);
+        query_cache.refresh(&web_state, &visitor, query).await;
+        context.leader_query_html.clone_from(&query_cache.html);
         let page = key.page.clone();
         match spawn_on_read_pool(move || render_update_event(&context, &page)).await {
             Ok(event) if event == *updates.borrow() => {}
@@ -158,6 +149,42 @@ async fn render_loop(web_state: WebState, key: RenderingKey, updates: watch::Sen
         if let Ok(Err(_consensus_stopped)) = state_change {
             has_failed = true;
         }
+    }
+}
+
+/// The last result for the part of a page that only the leader knows, such as why a task waits.
+struct LeaderQueryCache {
+    html: Option<Markup>,
+    next_query_time: Instant,
+    /// A denied query is never repeated, since each denial is logged.
+    was_denied: bool,
+}
+
+impl LeaderQueryCache {
+    fn new() -> Self {
+        Self {
+            html: None,
+            next_query_time: Instant::now(),
+            was_denied: false,
+        }
+    }
+
+    async fn refresh(
+        &mut self,
+        web_state: &WebState,
+        visitor: &Visitor,
+        query: Option<LeaderQuery>,
+    ) {
+        let Some(query) = query else {
+            self.html = None;
+            return;
+        };
+        if self.was_denied || Instant::now() < self.next_query_time {
+            return;
+        }
+        self.html = leader_query::render_result(web_state, visitor, &query).await;
+        self.was_denied = self.html.is_none();
+        self.next_query_time = Instant::now() + QUERY_INTERVAL;
     }
 }
 

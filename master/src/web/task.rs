@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use regency_api::short_id;
+use regency_state::model::Task;
 use regency_types::TaskState;
 use regency_wire::members::{MEMBERS_MAX, output_directory};
 use regency_wire::v1::TaskInfo;
@@ -20,11 +21,6 @@ use crate::query::task::{last_agent_status, task_info_without_secrets};
 pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<Markup> {
     let row = TaskRow::find(context.state(), framework, id)?;
     let task = row.task;
-    let info = task_info_without_secrets(task);
-    // The agent's last status does not explain a state that the masters set later, such as unreachable.
-    let status = last_agent_status(task)
-        .filter(|status| status.state == task.state.number())
-        .unwrap_or_default();
     let kill = OperatorAction::Kill {
         framework: framework.to_owned(),
         task: id.to_owned(),
@@ -33,6 +29,34 @@ pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<M
         a.button href=(SandboxPath::for_task(task).listing_url()) { "Sandbox" }
         @if !task.is_terminal() { (terminal::button(context, framework, id)) (kill.button(context)) }
     };
+    Some(html! {
+        (heading("Task", &short_id::task(id), &task_state_badge(task.state), &buttons))
+        (status_note(task))
+        @if let Some(explanation_or_usage) = &context.leader_query_html { div #why { (explanation_or_usage) } }
+        (summary_card(context, row, id))
+    })
+}
+
+fn status_note(task: &Task) -> Markup {
+    // The agent's last status does not explain a state that the masters set later, such as unreachable.
+    let status = last_agent_status(task)
+        .filter(|status| status.state == task.state.number())
+        .unwrap_or_default();
+    // The reason of a running task only names the check that caused the update.
+    let has_reason = status.reason.is_some() && task.state != TaskState::Running;
+    html! {
+        @if !status.message().is_empty() || has_reason {
+            p.note.bad[has_failed(task.state)] {
+                (clip_text(status.message()))
+                @if has_reason { " " code { (status.reason().as_str_name()) } }
+            }
+        }
+    }
+}
+
+fn summary_card(context: &PageContext, row: TaskRow<'_>, id: &str) -> Markup {
+    let task = row.task;
+    let info = task_info_without_secrets(task);
     let docker = info
         .container
         .as_ref()
@@ -43,17 +67,7 @@ pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<M
         .instance(&task.key.task)
         .filter(|it| it.task.key == task.key);
     let short_id = short_id::task(id);
-    // The reason of a running task only names the check that caused the update.
-    let has_reason = status.reason.is_some() && task.state != TaskState::Running;
-    Some(html! {
-        (heading("Task", &short_id, &task_state_badge(task.state), &buttons))
-        @if !status.message().is_empty() || has_reason {
-            p.note.bad[has_failed(task.state)] {
-                (clip_text(status.message()))
-                @if has_reason { " " code { (status.reason().as_str_name()) } }
-            }
-        }
-        @if let Some(explanation_or_usage) = &context.leader_query_html { div #why { (explanation_or_usage) } }
+    html! {
         div.card {
             (definition_list(vec![
                 ("Name", row.name()),
@@ -74,7 +88,7 @@ pub(super) fn page(context: &PageContext, framework: &str, id: &str) -> Option<M
                 @for record in &task.statuses { li { (task_state_badge(record.state)) " " span.dim { (time_element(record.wall)) } } }
             }
         }
-    })
+    }
 }
 
 /// Links to the output of the task's members: its init steps and sidecars.

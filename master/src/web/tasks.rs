@@ -229,18 +229,25 @@ pub(super) fn newest_tasks_table(
     full_list_url: &str,
 ) -> Markup {
     sort_newest_first(&mut rows);
-    // Repeated failures of tasks with one name go last, so that one crash loop does not hide all other failures.
-    // The closure runs once for each row, newest first, and remembers the names that it has seen. It returns true for
-    // a repeated failure. The sort is stable, so the rows otherwise keep their order.
-    let mut failed_names = BTreeSet::new();
-    rows.sort_by_cached_key(|row| {
-        if !has_failed(row.task.state) {
-            return false;
-        }
-        let is_first_failure = failed_names.insert((&row.framework.id, &row.task.name));
-        !is_first_failure
-    });
+    let rows = with_repeated_failures_last(rows);
     preview_table(caption, &columns(), &rows, full_list_url)
+}
+
+/// Failures of the tasks `a, a, b` become `a, b, a`, so that one crash loop does not hide all other failures.
+fn with_repeated_failures_last(rows: Vec<TaskRow<'_>>) -> Vec<TaskRow<'_>> {
+    let mut failed_names = BTreeSet::new();
+    let mut ordered = Vec::new();
+    let mut repeated = Vec::new();
+    for row in rows {
+        let name = (&row.framework.id, &row.task.name);
+        if has_failed(row.task.state) && !failed_names.insert(name) {
+            repeated.push(row);
+        } else {
+            ordered.push(row);
+        }
+    }
+    ordered.extend(repeated);
+    ordered
 }
 
 fn sort_newest_first(rows: &mut [TaskRow<'_>]) {

@@ -309,33 +309,14 @@ impl WorkloadAction {
                 "One app in YAML or JSON",
                 form.definition.as_deref().unwrap_or_default(),
             ),
-            WorkloadVerb::Edit => {
-                let text = match &form.definition {
-                    // After a preview or an error, the user's own text is shown again.
-                    Some(text) => Ok(text.clone()),
-                    None => editor::app_as_yaml(context, &app?.definition.app),
-                };
-                html! {
-                    @if let Some(app) = app { input type="hidden" name="version" value=(app.definition.version); }
-                    @if let Err(error) = &text { p.note.bad { (error) } }
-                    (text_area("Definition", text.as_deref().unwrap_or_default()))
-                    p { "Fields that are left out have their defaults." }
-                    p { "This ends a deployment in progress. A change of more than the number of instances replaces them." }
-                }
-            }
+            WorkloadVerb::Edit => edit_form(context, app, form)?,
             WorkloadVerb::Scale => html! {
                 p { label { "Instances " input type="number" name="instances" min="0" required value=(instances?); } }
             },
             WorkloadVerb::Restart => html! {
                 p { "This replaces all " (instances?) " instances, as in an upgrade." }
             },
-            WorkloadVerb::Promote => {
-                let number = app?.service.version_number(app?.definition.version)?;
-                html! {
-                    input type="hidden" name="version" value=(number);
-                    p { "This ends the canary, and replaces all old instances by v" (number) "." }
-                }
-            }
+            WorkloadVerb::Promote => promotion_form(app?)?,
             WorkloadVerb::RollBack => rollback_form(context, app?, form)?,
             WorkloadVerb::Remove => html! {
                 p { "This stops all " (instances?) " instances, and deletes the app with its persistent volumes." }
@@ -343,19 +324,43 @@ impl WorkloadAction {
             WorkloadVerb::Run => html! {
                 p { "This starts a run of the job, and of all jobs that depend on it." }
             },
-            WorkloadVerb::Retry => {
-                let job = JobId::new(&self.id).ok()?;
-                let run =
-                    context.read_jobs(|view| view.run(&job, &self.run.as_str().into()).ok())?;
-                html! {
-                    p {
-                        "This repeats what has failed, timed out or was stopped in run " code { (run.id) }
-                        ", and the steps that follow it. It uses the newest definitions."
-                    }
-                }
-            }
+            WorkloadVerb::Retry => retry_form(context, &self.id, &self.run)?,
         })
     }
+}
+
+fn edit_form(context: &PageContext, app: Option<AppRow<'_>>, form: &ActionForm) -> Option<Markup> {
+    let text = match &form.definition {
+        // After a preview or an error, the user's own text is shown again.
+        Some(text) => Ok(text.clone()),
+        None => editor::app_as_yaml(context, &app?.definition.app),
+    };
+    Some(html! {
+        @if let Some(app) = app { input type="hidden" name="version" value=(app.definition.version); }
+        @if let Err(error) = &text { p.note.bad { (error) } }
+        (text_area("Definition", text.as_deref().unwrap_or_default()))
+        p { "Fields that are left out have their defaults." }
+        p { "This ends a deployment in progress. A change of more than the number of instances replaces them." }
+    })
+}
+
+fn promotion_form(app: AppRow<'_>) -> Option<Markup> {
+    let number = app.service.version_number(app.definition.version)?;
+    Some(html! {
+        input type="hidden" name="version" value=(number);
+        p { "This ends the canary, and replaces all old instances by v" (number) "." }
+    })
+}
+
+fn retry_form(context: &PageContext, job: &str, run: &str) -> Option<Markup> {
+    let job = JobId::new(job).ok()?;
+    let run = context.read_jobs(|view| view.run(&job, &run.into()).ok())?;
+    Some(html! {
+        p {
+            "This repeats what has failed, timed out or was stopped in run " code { (run.id) }
+            ", and the steps that follow it. It uses the newest definitions."
+        }
+    })
 }
 
 fn text_area(label: &str, text: &str) -> Markup {
