@@ -111,37 +111,43 @@ fn term(state: &State) -> Option<u64> {
 
 /// Updates the published leader state; returns whether it changed.
 fn update(leader_state: &mut LeaderState, state: &State, leader: &CurrentLeader) -> bool {
-    let mut changed = false;
+    let leads = matches!(leader, CurrentLeader::Here(_));
     let knows_leader = !matches!(leader, CurrentLeader::Nowhere);
-    let published_term = leader_state.view.as_ref().map(|view| view.term);
-    let has_published_before = published_term.is_some();
-    let newer_term = state
-        .term()
-        .filter(|record| Some(record.term.0) > published_term);
+    let knew_leader = leader_state.leader_unknown_since.is_none();
     // A master that just started finds an old leader in its log, so it publishes no leader until it knows of a current
     // one.
-    let may_publish = has_published_before || knows_leader;
-    if may_publish && let Some(record) = newer_term {
-        leader_state.view = Some(LeaderView {
-            term: record.term.0,
-            elected_ms: i64::try_from(record.wall.0).unwrap_or(i64::MAX),
-            // Without the fault domain, which only the leader knows, so that all masters publish the same bytes.
-            master_info: encode(
-                ContentType::Json,
-                &query::master::info(&record.master, None),
-            ),
-        });
-        changed = true;
+    let may_publish = leader_state.view.is_some() || knows_leader;
+    let new_view = if may_publish {
+        view_of_newer_term(leader_state, state)
+    } else {
+        None
+    };
+    let has_changed =
+        new_view.is_some() || leads != leader_state.leads || knows_leader != knew_leader;
+
+    if new_view.is_some() {
+        leader_state.view = new_view;
     }
-    let leads = matches!(leader, CurrentLeader::Here(_));
-    changed |= leads != leader_state.leads;
     leader_state.leads = leads;
-    let knew_leader = leader_state.leader_unknown_since.is_none();
     if knows_leader != knew_leader {
         leader_state.leader_unknown_since = (!knows_leader).then(Instant::now);
-        changed = true;
     }
-    changed
+    has_changed
+}
+
+/// The leader in `state`, if its term is newer than the published one.
+fn view_of_newer_term(published: &LeaderState, state: &State) -> Option<LeaderView> {
+    let published_term = published.view.as_ref().map(|view| view.term);
+    let record = state
+        .term()
+        .filter(|record| Some(record.term.0) > published_term)?;
+    // Without the fault domain, which only the leader knows, so that all masters publish the same bytes.
+    let master_info = query::master::info(&record.master, None);
+    Some(LeaderView {
+        term: record.term.0,
+        elected_ms: i64::try_from(record.wall.0).unwrap_or(i64::MAX),
+        master_info: encode(ContentType::Json, &master_info),
+    })
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use regency_raft_store::StateReader;
 use regency_runtime::{IdGenerator, spawn_blocking};
 use regency_state::{Command, Refusal};
 use regency_types::ClusterTime;
@@ -201,8 +202,7 @@ impl<E: Rounds> Restartable for Driver<E> {
 async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallible, EngineError> {
     let mut states = cx.leader.consensus.state();
     let mut memory = E::Memory::default();
-    let mut n_idle_in_a_row = 0_u32;
-    let mut n_pauses_since_start = 0_u32;
+    let mut pacer = Pacer::default();
     loop {
         if let Some((framework, _)) = engine.framework()
             && framework.id(&cx.leader.state().state) != cx.session().framework
@@ -211,16 +211,29 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
             return Err(SessionError::Closed.into());
         }
         let next_round = engine.round(&cx, &mut memory).await?;
-        if next_round == NextRound::Immediately {
-            n_idle_in_a_row = 0;
-            continue;
+        match next_round {
+            NextRound::Immediately => pacer.note_work(),
+            NextRound::AfterPause => pacer.pause(engine.pace(), &mut states).await?,
         }
+    }
+}
 
-        // The round was idle, so the driver pauses until the engine is woken, a new log entry is applied, or
-        // `pause_max` has passed. The two counters decide only whether the reaction to a new entry is delayed.
-        let pace = engine.pace();
-        n_idle_in_a_row = n_idle_in_a_row.saturating_add(1);
-        n_pauses_since_start = n_pauses_since_start.saturating_add(1);
+/// The pauses of one engine.
+#[derive(Default)]
+struct Pacer {
+    n_idle_in_a_row: u32,
+    n_pauses_since_start: u32,
+}
+
+impl Pacer {
+    fn note_work(&mut self) {
+        self.n_idle_in_a_row = 0;
+    }
+
+    /// Waits until the engine is woken, a new log entry is applied, or `pause_max` has passed.
+    async fn pause(&mut self, pace: Pace<'_>, states: &mut StateReader) -> Result<(), EngineError> {
+        self.n_idle_in_a_row = self.n_idle_in_a_row.saturating_add(1);
+        self.n_pauses_since_start = self.n_pauses_since_start.saturating_add(1);
         let wake_signal = async {
             match pace.wake_signal {
                 Some(wake_signal) => wake_signal.notified().await,
@@ -231,18 +244,23 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
             let OnNewEntry::Wake { undelayed_rounds } = pace.on_new_entry else {
                 return pending().await;
             };
-            let is_taking_over = n_pauses_since_start <= TAKEOVER_PAUSES;
-            if n_idle_in_a_row > undelayed_rounds && !is_taking_over {
+            if self.delays_new_entries(undelayed_rounds) {
                 sleep(NEW_ENTRY_DELAY).await;
             }
             states.changed().await
         };
         tokio::select! {
             biased;
-            () = wake_signal => n_idle_in_a_row = 0,
+            () = wake_signal => self.note_work(),
             // Only an error matters here, because the next round reads the newest state itself.
             changed = new_entry => drop(changed.map_err(|_| SessionError::Closed)?),
             () = sleep(pace.pause_max) => {}
         }
+        Ok(())
+    }
+
+    fn delays_new_entries(&self, undelayed_rounds: u32) -> bool {
+        let is_taking_over = self.n_pauses_since_start <= TAKEOVER_PAUSES;
+        self.n_idle_in_a_row > undelayed_rounds && !is_taking_over
     }
 }
