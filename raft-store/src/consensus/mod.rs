@@ -15,6 +15,7 @@ mod saved_snapshot;
 mod simulated;
 mod status;
 mod transfer;
+mod write_checks;
 
 pub use self::backlog::Backlog;
 pub use self::foreign_peers::ForeignPeer;

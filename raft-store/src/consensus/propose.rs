@@ -56,7 +56,7 @@ impl Consensus {
         result
     }
 
-    async fn propose_unmeasured(&self, command: Command) -> Result<Verdict, ProposeError> {
+    async fn propose_unmeasured(&self, mut command: Command) -> Result<Verdict, ProposeError> {
         let inner = &*self.inner;
         let started_at = tokio::time::Instant::now();
         // `lease_wait` is how long a proposal may wait for a newly elected master to start serving.
@@ -65,7 +65,6 @@ impl Consensus {
             _pending: PendingProposal::begin(&inner.proposals),
             permits: OnceLock::new(),
         });
-        let mut command = command;
         loop {
             let session = self.wait_for_session(session_deadline).await?;
             self.check_disk_space()?;
@@ -76,16 +75,9 @@ impl Consensus {
                 wall: inner.clock.wall(),
                 command,
             };
-            let bytes = Bytes::from(regency_stored::encode_proposal(&proposal));
+            let bytes = self.encode_within_limit(&proposal)?;
             // Taken back for a retry, which encodes it with a new time.
             command = proposal.command;
-            let bytes_max = inner.limits.proposal_bytes_max;
-            if bytes.len() > bytes_max {
-                return Err(ProposeError::TooLarge {
-                    bytes: bytes.len(),
-                    bytes_max,
-                });
-            }
             if guards.permits.get().is_none() {
                 let permits = self.reserve_in_flight_bytes(bytes.len()).await?;
                 guards.permits.get_or_init(|| permits);
@@ -124,6 +116,18 @@ impl Consensus {
         }
     }
 
+    fn encode_within_limit(&self, proposal: &Proposal) -> Result<Bytes, ProposeError> {
+        let bytes = Bytes::from(regency_stored::encode_proposal(proposal));
+        let bytes_max = self.proposal_bytes_max();
+        if bytes.len() > bytes_max {
+            return Err(ProposeError::TooLarge {
+                bytes: bytes.len(),
+                bytes_max,
+            });
+        }
+        Ok(bytes)
+    }
+
     /// Reserves `bytes` of the limit on proposals in flight. The wait for room has the same time limit as the wait for
     /// a session.
     async fn reserve_in_flight_bytes(
@@ -154,6 +158,15 @@ impl Consensus {
             }
             return Ok(session);
         }
+        self.wait_for_session_start(deadline).await
+    }
+
+    /// Waits until this master serves, and checks in each heartbeat interval that it is still elected.
+    async fn wait_for_session_start(
+        &self,
+        deadline: tokio::time::Instant,
+    ) -> Result<Session, ProposeError> {
+        let inner = &*self.inner;
         let mut sessions = inner.session.clone();
         loop {
             if inner.halted.borrow().is_some() {
@@ -162,7 +175,6 @@ impl Consensus {
             if !self.is_elected_by_raft() || tokio::time::Instant::now() >= deadline {
                 return Err(self.not_leader());
             }
-            // This master is elected but not yet serving. Wait for its session, and check the election again soon.
             let recheck_at = (tokio::time::Instant::now() + self.timing().heartbeat).min(deadline);
             match tokio::time::timeout_at(recheck_at, sessions.wait_for(Option::is_some)).await {
                 Ok(Ok(session)) => {
@@ -182,47 +194,6 @@ impl Consensus {
         let server = self.inner.raft.server_metrics();
         let server = server.borrow_watched();
         server.vote.leader_id.voted_for == own && server.current_leader == Some(own)
-    }
-
-    /// Rejects a command while the masters' states differ and no majority agrees on one.
-    fn check_no_divergence(&self, command: &Command) -> Result<(), ProposeError> {
-        // Hash reports must pass: they may resolve the divergence.
-        let is_hash_report = matches!(command, Command::ReportStateHash(_));
-        match self.inner.audit.write_blocking_divergence() {
-            Some(divergence) if !is_hash_report => Err(ProposeError::StatesDiffer(divergence)),
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// Checks whether a serving leader would accept a client's write now.
-    pub(crate) fn check_writable(&self) -> Result<(), ProposeError> {
-        self.check_disk_space()?;
-        match self.inner.audit.write_blocking_divergence() {
-            None => Ok(()),
-            Some(divergence) => Err(ProposeError::StatesDiffer(divergence)),
-        }
-    }
-
-    /// Rejects a proposal immediately if no majority could write it.
-    fn check_disk_space(&self) -> Result<(), ProposeError> {
-        let inner = &*self.inner;
-        if inner.peer_statuses.all_have_disk_space() {
-            return Ok(());
-        }
-        // During a change of members there are two sets of voters, and each needs a majority.
-        let voter_sets: Vec<std::collections::BTreeSet<u64>> = {
-            let server = inner.raft.server_metrics();
-            let server = server.borrow_watched();
-            server
-                .membership_config
-                .membership()
-                .get_joint_config()
-                .clone()
-        };
-        match inner.peer_statuses.quorum_disk_full(&voter_sets) {
-            None => Ok(()),
-            Some(disk_full) => Err(ProposeError::NoRoom(disk_full)),
-        }
     }
 
     /// Appends an encoded proposal and waits for its verdict. The wait keeps `guards` even if the caller gives up.

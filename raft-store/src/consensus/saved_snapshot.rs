@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::metrics::WaitError;
 use regency_types::{ClusterId, Term};
 
 use super::handle::Consensus;
@@ -90,11 +91,9 @@ impl Consensus {
         } else {
             self.state().get().index
         };
-        let raft = self.raft();
         if self.status().applied_index.is_none() {
             return Err(SaveError::Empty);
         }
-        let stopped = |error: &dyn std::fmt::Display| SaveError::Stopped(error.to_string());
         let deadline = tokio::time::Instant::now() + WRITE_TIMEOUT;
         loop {
             if let Some((meta, file)) = self.outgoing().newest()
@@ -111,25 +110,30 @@ impl Consensus {
             if tokio::time::Instant::now() >= deadline {
                 return Err(SaveError::Timeout);
             }
-            // A large snapshot is normally put off until the log has grown by its size. This one must not be.
-            self.outgoing().schedule.forbid_next_deferral();
-            let trigger_result = raft.trigger().snapshot().await;
-            trigger_result.map_err(|error| stopped(&error))?;
-            let wait = raft.wait(Some(TRIGGER_RETRY_DELAY));
-            let written = wait.metrics(
-                |metrics| {
-                    metrics
-                        .snapshot
-                        .is_some_and(|log_id| log_id.index >= required_index)
-                },
-                "a snapshot is written",
-            );
-            match written.await {
-                Ok(_) | Err(openraft::metrics::WaitError::Timeout(..)) => {}
-                Err(error @ openraft::metrics::WaitError::ShuttingDown) => {
-                    return Err(stopped(&error));
-                }
-            }
+            self.trigger_snapshot_and_wait(required_index).await?;
+        }
+    }
+
+    /// Returns once a snapshot includes `required_index`, or after [`TRIGGER_RETRY_DELAY`].
+    async fn trigger_snapshot_and_wait(&self, required_index: u64) -> Result<(), SaveError> {
+        let raft = self.raft();
+        let stopped = |error: &dyn std::fmt::Display| SaveError::Stopped(error.to_string());
+        // A large snapshot is normally put off until the log has grown by its size. This one must not be.
+        self.outgoing().schedule.forbid_next_deferral();
+        let trigger_result = raft.trigger().snapshot().await;
+        trigger_result.map_err(|error| stopped(&error))?;
+        let wait = raft.wait(Some(TRIGGER_RETRY_DELAY));
+        let written = wait.metrics(
+            |metrics| {
+                metrics
+                    .snapshot
+                    .is_some_and(|log_id| log_id.index >= required_index)
+            },
+            "a snapshot is written",
+        );
+        match written.await {
+            Ok(_) | Err(WaitError::Timeout(..)) => Ok(()),
+            Err(error @ WaitError::ShuttingDown) => Err(stopped(&error)),
         }
     }
 }

@@ -139,11 +139,9 @@ impl Consensus {
                     build_version: inner.peer_statuses.build_version(NodeId(*node)),
                     snapshot_sending: inner.outgoing.progress(NodeId(*node)),
                     matched_index,
-                    lag_entries: matched.map(|_| {
-                        let log_length =
-                            |last_index: Option<u64>| last_index.map_or(0, |index| index + 1);
-                        log_length(metrics.last_log_index).saturating_sub(log_length(matched_index))
-                    }),
+                    lag_entries: matched
+                        .is_some()
+                        .then(|| entries_behind(metrics.last_log_index, matched_index)),
                 }
             })
             .collect();
@@ -168,4 +166,10 @@ impl Consensus {
             members,
         }
     }
+}
+
+/// With a log up to index 9, a member at index 7 is 2 entries behind, and one without any entry 10.
+fn entries_behind(last_log_index: Option<u64>, matched_index: Option<u64>) -> u64 {
+    let log_length = |last_index: Option<u64>| last_index.map_or(0, |index| index + 1);
+    log_length(last_log_index).saturating_sub(log_length(matched_index))
 }

@@ -5,7 +5,8 @@
 //! directory also records its cluster, so that a mistyped path cannot mix two clusters, and is locked, so that two
 //! processes cannot share it.
 
-use std::fmt::Write as _;
+mod text_format;
+
 use std::fs::{File, TryLockError};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -14,14 +15,14 @@ use std::sync::Mutex;
 use regency_log_engine::{EngineKind, durable, failpoint};
 use regency_runtime::IdGenerator;
 use regency_state::model::RestoreKind;
-use regency_types::{ClusterId, Incarnation, NodeId};
+use regency_types::{ClusterId, NodeId};
 use tokio::sync::watch;
 
+use self::text_format::{parse, render};
 use crate::types::Member;
 
 pub(crate) const FILE: &str = "identity";
 pub(crate) const LOCK: &str = "lock";
-const FIRST_LINE: &str = "regency master 1";
 
 /// The reason that a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -335,117 +336,6 @@ pub(crate) fn read(dir: &Path) -> Result<Option<IdentityFile>, IdentityError> {
         }),
         Err(error) => Err(io_error("read", &path)(error)),
     }
-}
-
-fn render(content: &IdentityFile) -> String {
-    let mut text = format!(
-        "{FIRST_LINE}\nnode {}\nincarnation {}\n",
-        content.member.node, content.member.incarnation
-    );
-    // A missing line means sled, which was the only engine of the first releases.
-    if content.engine != EngineKind::Sled {
-        let _ = writeln!(text, "log {}", content.engine);
-    }
-    if let Some(cluster) = content.cluster {
-        let _ = writeln!(text, "cluster {cluster}");
-    }
-    for parent in &content.parents {
-        let _ = writeln!(text, "parent {parent}");
-    }
-    for skip in &content.skips {
-        let _ = writeln!(text, "skip {} {:032x}", skip.index, skip.digest);
-    }
-    if let Some(work) = &content.unfinished {
-        let _ = writeln!(text, "unfinished {work}");
-    }
-    let crc = crc32fast::hash(text.as_bytes());
-    let _ = writeln!(text, "crc32 {crc:08x}");
-    text
-}
-
-/// The reason that a text is not a valid `identity` file.
-#[derive(Debug, PartialEq, thiserror::Error)]
-enum ParseError {
-    #[error("the first line is not '{FIRST_LINE}'")]
-    FirstLine,
-    #[error("line '{0}' has no value")]
-    NoValue(String),
-    #[error("line '{line}': {reason}")]
-    InvalidValue { line: String, reason: String },
-    #[error("line '{0}' is unknown")]
-    UnknownLine(String),
-    #[error("there is no {0}")]
-    Missing(&'static str),
-    #[error("the checksum does not match")]
-    Checksum,
-}
-
-fn parse(text: &str) -> Result<IdentityFile, ParseError> {
-    let mut engine = EngineKind::Sled;
-    let mut parents = Vec::new();
-    let mut skips = Vec::new();
-    let mut unfinished = None;
-    let mut node = None;
-    let mut incarnation = None;
-    let mut cluster = None;
-    let mut crc = None;
-    let mut lines = text.lines();
-    if lines.next() != Some(FIRST_LINE) {
-        return Err(ParseError::FirstLine);
-    }
-    for line in lines {
-        let (key, value) = line
-            .split_once(' ')
-            .ok_or_else(|| ParseError::NoValue(line.to_owned()))?;
-        let invalid_value = |error: &dyn std::fmt::Display| ParseError::InvalidValue {
-            line: line.to_owned(),
-            reason: error.to_string(),
-        };
-        match key {
-            "node" => node = Some(value.parse().map(NodeId).map_err(|e| invalid_value(&e))?),
-            "incarnation" => {
-                incarnation = Some(
-                    value
-                        .parse::<Incarnation>()
-                        .map_err(|e| invalid_value(&e))?,
-                );
-            }
-            "cluster" => cluster = Some(value.parse::<ClusterId>().map_err(|e| invalid_value(&e))?),
-            "log" => engine = value.parse().map_err(|e| invalid_value(&e))?,
-            "parent" => parents.push(value.parse::<ClusterId>().map_err(|e| invalid_value(&e))?),
-            "skip" => skips.push(parse_skip(value).ok_or_else(|| invalid_value(&"not an entry"))?),
-            "unfinished" => unfinished = Some(value.to_owned()),
-            "crc32" => crc = Some(value.to_owned()),
-            _ => return Err(ParseError::UnknownLine(line.to_owned())),
-        }
-    }
-    let member = Member {
-        node: node.ok_or(ParseError::Missing("node"))?,
-        incarnation: incarnation.ok_or(ParseError::Missing("incarnation"))?,
-    };
-    let body = text
-        .split_once("crc32 ")
-        .map(|(body, _)| body)
-        .ok_or(ParseError::Missing("checksum"))?;
-    if crc.as_deref() != Some(&format!("{:08x}", crc32fast::hash(body.as_bytes()))) {
-        return Err(ParseError::Checksum);
-    }
-    Ok(IdentityFile {
-        member,
-        engine,
-        cluster,
-        parents,
-        skips,
-        unfinished,
-    })
-}
-
-fn parse_skip(value: &str) -> Option<SkippedEntry> {
-    let (index, digest) = value.split_once(' ')?;
-    Some(SkippedEntry {
-        index: index.parse().ok()?,
-        digest: u128::from_str_radix(digest, 16).ok()?,
-    })
 }
 
 /// Replaces the file; durable on return.

@@ -184,27 +184,33 @@ impl PeerStatuses {
         let own = self.disk_monitor.disk_space();
         let voter_ids: BTreeSet<NodeId> = voters.iter().flatten().copied().map(NodeId).collect();
         let other_voters = || voter_ids.iter().copied().filter(|node| *node != self.own);
-        let lacking: BTreeMap<NodeId, DiskSpace> = other_voters()
-            .chain([self.own])
-            .filter_map(|node| Some((node, self.disk_space(node)?)))
-            .filter(|(_, disk_space)| disk_space.level != DiskSpaceLevel::Enough)
-            .collect();
-        let may_hand_over = || other_voters().any(|node| self.has_disk_space(node));
+        let lacking = self.short_of_disk_space(other_voters().chain([self.own]));
         let is_leader_blocked = match own.level {
             DiskSpaceLevel::Enough => false,
-            DiskSpaceLevel::Low => !may_hand_over(),
+            DiskSpaceLevel::Low => !other_voters().any(|node| self.has_disk_space(node)),
             DiskSpaceLevel::Full => true,
         };
         let silent: BTreeSet<NodeId> = other_voters()
             .filter(|node| self.unresponsive_for(*node) >= UNRESPONSIVE_MAX)
             .collect();
+        if is_leader_blocked || !has_majority_without(voters, |node| lacking.contains_key(&node)) {
+            return Some(QuorumDiskFull { lacking, silent });
+        }
+        let is_any_disk_full = lacking.keys().any(|node| self.is_disk_full(*node));
         let cannot_append = |node| self.is_disk_full(node) || silent.contains(&node);
-        let lacks_space = |node: NodeId| lacking.contains_key(&node);
-        let is_any_disk_full = || lacking.keys().any(|node| self.is_disk_full(*node));
-        let is_blocked = is_leader_blocked
-            || !has_majority_without(voters, lacks_space)
-            || (is_any_disk_full() && !has_majority_without(voters, cannot_append));
+        let is_blocked = is_any_disk_full && !has_majority_without(voters, cannot_append);
         is_blocked.then_some(QuorumDiskFull { lacking, silent })
+    }
+
+    /// Those of `nodes` whose disks are known to be low or full.
+    fn short_of_disk_space(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+    ) -> BTreeMap<NodeId, DiskSpace> {
+        nodes
+            .filter_map(|node| Some((node, self.disk_space(node)?)))
+            .filter(|(_, disk_space)| disk_space.level != DiskSpaceLevel::Enough)
+            .collect()
     }
 
     /// Whether no member is known to lack disk space, which is nearly always the case.
