@@ -5,7 +5,7 @@
 
 use std::io;
 
-use regency_log_engine::failpoint;
+use regency_log_engine::{Position, failpoint};
 
 use super::request::{EngineOp, GroupOutcome, ResultSender, WriteGroup, WriteRequest};
 use super::writer::Writer;
@@ -24,15 +24,8 @@ impl Writer {
                     reply(done, result)
                 }
                 WriteRequest::Purge(at) => {
-                    // A purge removes the oldest entries. It takes the same steps as a truncation, which removes the
-                    // newest ones, but its requester does not wait for a reply.
                     purged = true;
-                    let result = self.sync_and_acknowledge(&mut group).and_then(|()| {
-                        failpoint!("log.purge");
-                        self.execute_durably(EngineOp::Purge(at))
-                    });
-                    failpoint!("log.purged");
-                    result
+                    self.sync_and_purge(&mut group, at)
                 }
                 request => {
                     group.add(request);
@@ -67,6 +60,15 @@ impl Writer {
             self.execute_durably(EngineOp::Truncate(from))
         });
         failpoint!("log.truncated");
+        result
+    }
+
+    fn sync_and_purge(&mut self, group: &mut WriteGroup, at: Position) -> io::Result<()> {
+        let result = self.sync_and_acknowledge(group).and_then(|()| {
+            failpoint!("log.purge");
+            self.execute_durably(EngineOp::Purge(at))
+        });
+        failpoint!("log.purged");
         result
     }
 

@@ -12,77 +12,13 @@ use std::sync::Arc;
 use openraft::{OptionalSend, RaftLogReader};
 use regency_log_engine::LogRead;
 
-use super::memory::payload_bytes;
+use super::memory::{MemoryLog, payload_bytes};
 use super::read_ahead::{DiskRead, ReadAhead};
 use super::shared::{SharedLog, stopped};
 use crate::types::{Entry, TypeConfig, Vote};
 
 /// The byte limit of a read that must return its whole range.
 const UNBOUNDED: usize = usize::MAX;
-
-impl SharedLog {
-    /// Splits the existing entries of `range` into cached ones and those on disk.
-    fn locate(&self, range: &Range<u64>, bytes_max: usize) -> ReadPlan {
-        let log = self.read();
-        let start = range.start.max(log.first_index());
-        let end = range.end.min(log.next_index()).max(start);
-        let boundary = log.cached_from.clamp(start, end);
-        let on_disk = start..boundary;
-        let cached = boundary..end;
-        let mut entries = Vec::new();
-        // A bounded read that starts on disk returns only that part; the caller requests the rest later.
-        if on_disk.is_empty() || bytes_max == UNBOUNDED {
-            entries.reserve((cached.end - cached.start) as usize);
-            let mut bytes = 0;
-            for index in cached {
-                let entry = &log.cache[(index - log.cached_from) as usize];
-                bytes += payload_bytes(entry);
-                if bytes > bytes_max && !entries.is_empty() {
-                    break;
-                }
-                entries.push(entry.clone());
-            }
-        }
-        ReadPlan {
-            cached: entries,
-            on_disk: DiskRead {
-                range: on_disk,
-                until: log.cached_from,
-                bytes_max,
-                removals: log.removals,
-            },
-        }
-    }
-
-    /// Returns the disk reader; waits while the engine is being reopened.
-    async fn disk(&self) -> io::Result<Arc<dyn LogRead>> {
-        let mut receiver = self.disk.subscribe();
-        match receiver.wait_for(Option::is_some).await {
-            Ok(disk) => disk.clone().ok_or_else(stopped),
-            Err(_) => Err(stopped()),
-        }
-    }
-}
-
-/// The cached entries of a range, and the disk read for those before them.
-struct ReadPlan {
-    cached: Vec<Entry>,
-    on_disk: DiskRead,
-}
-
-fn to_range(bounds: &impl RangeBounds<u64>) -> Range<u64> {
-    let start = match bounds.start_bound() {
-        Bound::Included(start) => *start,
-        Bound::Excluded(start) => start.saturating_add(1),
-        Bound::Unbounded => 0,
-    };
-    let end = match bounds.end_bound() {
-        Bound::Included(end) => end.saturating_add(1),
-        Bound::Excluded(end) => *end,
-        Bound::Unbounded => u64::MAX,
-    };
-    start..end
-}
 
 /// A reader of the log. Each task that reads has its own.
 pub(crate) struct LogReader {
@@ -116,19 +52,7 @@ impl LogReader {
                 continue;
             }
             let mut entries = read?;
-            let Range { start, end } = disk_read.range;
-            let is_bounded = bytes_max != UNBOUNDED;
-            let complete = is_bounded || entries.len() as u64 == end - start;
-            let contiguous = entries
-                .iter()
-                .zip(start..)
-                .all(|(entry, index)| entry.log_id.index == index);
-            if !complete || !contiguous || entries.is_empty() {
-                return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("the log on disk has a hole in {start}..{end}"),
-                ));
-            }
+            check_no_hole(&entries, &disk_read)?;
             entries.append(&mut cached);
             return Ok(entries);
         }
@@ -155,4 +79,91 @@ impl RaftLogReader<TypeConfig> for LogReader {
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
         Ok(self.shared.read().vote)
     }
+}
+
+impl SharedLog {
+    /// Splits the existing entries of `range` into cached ones and those on disk.
+    fn locate(&self, range: &Range<u64>, bytes_max: usize) -> ReadPlan {
+        let log = self.read();
+        let start = range.start.max(log.first_index());
+        let end = range.end.min(log.next_index()).max(start);
+        let boundary = log.cached_from.clamp(start, end);
+        let on_disk = start..boundary;
+        // A bounded read that starts on disk returns only that part; the caller requests the rest later.
+        let cached = if on_disk.is_empty() || bytes_max == UNBOUNDED {
+            read_cache(&log, boundary..end, bytes_max)
+        } else {
+            Vec::new()
+        };
+        ReadPlan {
+            cached,
+            on_disk: DiskRead {
+                range: on_disk,
+                until: log.cached_from,
+                bytes_max,
+                removals: log.removals,
+            },
+        }
+    }
+
+    /// Returns the disk reader; waits while the engine is being reopened.
+    async fn disk(&self) -> io::Result<Arc<dyn LogRead>> {
+        let mut receiver = self.disk.subscribe();
+        match receiver.wait_for(Option::is_some).await {
+            Ok(disk) => disk.clone().ok_or_else(stopped),
+            Err(_) => Err(stopped()),
+        }
+    }
+}
+
+/// The cached entries of a range, and the disk read for those before them.
+struct ReadPlan {
+    cached: Vec<Entry>,
+    on_disk: DiskRead,
+}
+
+/// Copies entries that are all in the cache: at most `bytes_max` bytes, but at least one entry.
+fn read_cache(log: &MemoryLog, range: Range<u64>, bytes_max: usize) -> Vec<Entry> {
+    let mut entries = Vec::with_capacity((range.end - range.start) as usize);
+    let mut bytes = 0;
+    for index in range {
+        let entry = &log.cache[(index - log.cached_from) as usize];
+        bytes += payload_bytes(entry);
+        if bytes > bytes_max && !entries.is_empty() {
+            break;
+        }
+        entries.push(entry.clone());
+    }
+    entries
+}
+
+fn check_no_hole(entries: &[Entry], disk_read: &DiskRead) -> io::Result<()> {
+    let Range { start, end } = disk_read.range;
+    let is_bounded = disk_read.bytes_max != UNBOUNDED;
+    let complete = is_bounded || entries.len() as u64 == end - start;
+    let contiguous = entries
+        .iter()
+        .zip(start..)
+        .all(|(entry, index)| entry.log_id.index == index);
+    if !complete || !contiguous || entries.is_empty() {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("the log on disk has a hole in {start}..{end}"),
+        ));
+    }
+    Ok(())
+}
+
+fn to_range(bounds: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match bounds.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(start) => start.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match bounds.end_bound() {
+        Bound::Included(end) => end.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
 }

@@ -73,20 +73,29 @@ impl LogStore {
         });
         engine.watched_by(Arc::clone(&shared.watch));
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
-        #[cfg(feature = "simulation")]
-        let disk = reopen
-            .as_ref()
-            .map(|reopen| reopen.disk_monitor.dir().to_path_buf());
         let writer = Writer {
             engine: Some(engine),
             queue,
-            shared: Arc::clone(&shared),
+            shared,
             reopen,
             first_unsynced_index: next,
             synced_vote: recovered.vote,
         };
+        Self::start_writer(writer, requests)
+    }
+
+    /// Runs `writer` on its own thread, or as a task in the simulator.
+    fn start_writer(
+        writer: Writer,
+        requests: mpsc::Sender<WriteRequest>,
+    ) -> io::Result<(Self, WriterHandle)> {
+        let shared = Arc::clone(&writer.shared);
         #[cfg(feature = "simulation")]
         if regency_runtime::simulated() {
+            let disk = writer
+                .reopen
+                .as_ref()
+                .map(|reopen| reopen.disk_monitor.dir().to_path_buf());
             let writer = TaskWriter::new(writer, disk);
             regency_runtime::spawn(writer.clone().run());
             let store = Self {

@@ -105,18 +105,29 @@ fn change(
         return Ok(outcome);
     }
     let incomplete_path = log_dir::incomplete_path(dir);
-    let result = write(to, &incomplete_path, old.as_ref(), &recovered)
-        .and_then(|()| compare(to, &incomplete_path, old.as_ref(), &recovered));
-    if let Err(error) = result {
-        // Best effort: the next attempt removes any remains.
-        let _ = std::fs::remove_dir_all(&incomplete_path);
-        return Err(error);
-    }
+    write_verified_copy(to, &incomplete_path, old.as_ref(), &recovered)?;
     drop(old);
     outcome.bytes_after =
         bytes_below(&incomplete_path).map_err(io_error("measure", &incomplete_path))?;
     after_step(ConversionStep::Written)?;
+    switch_to_copy(dir, &log, identity, to, after_step)?;
+    if keep_old {
+        outcome.kept = Some(replaced_path);
+    } else {
+        std::fs::remove_dir_all(&replaced_path).map_err(io_error("remove", &replaced_path))?;
+    }
+    Ok(outcome)
+}
 
+/// Commits the conversion, and puts the verified copy in the place of `log`.
+fn switch_to_copy(
+    dir: &Path,
+    log: &Path,
+    identity: identity::IdentityFile,
+    to: EngineKind,
+    after_step: &mut dyn FnMut(ConversionStep) -> Result<(), OfflineError>,
+) -> Result<(), OfflineError> {
+    let incomplete_path = log_dir::incomplete_path(dir);
     let pending_path = log_dir::pending_path(dir, to);
     std::fs::rename(&incomplete_path, &pending_path)
         .and_then(|()| sync_dir(dir))
@@ -128,16 +139,25 @@ fn change(
     };
     identity::write(dir, &next)?;
     after_step(ConversionStep::Committed)?;
-    log_dir::move_old_aside(dir, to).map_err(io_error("move", &log))?;
+    log_dir::move_old_aside(dir, to).map_err(io_error("move", log))?;
     after_step(ConversionStep::OldLogMovedAside)?;
     log_dir::finish_conversion(dir, to).map_err(io_error("settle the log in", dir))?;
-    after_step(ConversionStep::NewLogInPlace)?;
-    if keep_old {
-        outcome.kept = Some(replaced_path);
-    } else {
-        std::fs::remove_dir_all(&replaced_path).map_err(io_error("remove", &replaced_path))?;
+    after_step(ConversionStep::NewLogInPlace)
+}
+
+fn write_verified_copy(
+    kind: EngineKind,
+    dir: &Path,
+    old: &dyn LogEngine,
+    recovered: &RecoveredLog,
+) -> Result<(), OfflineError> {
+    let result = write(kind, dir, old, recovered).and_then(|()| compare(kind, dir, old, recovered));
+    if let Err(error) = result {
+        // Best effort: the next attempt removes any remains.
+        let _ = std::fs::remove_dir_all(dir);
+        return Err(error);
     }
-    Ok(outcome)
+    Ok(())
 }
 
 /// Makes a log in `dir` with all that `old` holds; durable on return.
