@@ -12,30 +12,23 @@ use regency_types::NodeId;
 use super::change::FormerVoters;
 use super::error::MemberError;
 use crate::consensus::Consensus;
-use crate::types::{Member, MemberInfo};
+use crate::types::{LogId, Member, MemberInfo};
+
+/// Corrected records by node id, and the membership that they are based on.
+struct AddressCorrections {
+    membership_log_id: Option<LogId>,
+    corrections: BTreeMap<u64, MemberInfo>,
+}
 
 impl Consensus {
     /// As leader: corrects the addresses in the membership.
     pub(super) async fn correct_addresses(&self) -> Result<(), MemberError> {
-        let (membership_log_id, corrections) = {
-            let server = self.raft().server_metrics();
-            let server = server.borrow_watched();
-            let membership = server.membership_config.membership();
-            let corrections = membership.nodes().filter_map(|(node, info)| {
-                let member = Member {
-                    node: NodeId(*node),
-                    incarnation: info.incarnation,
-                };
-                let corrected = self.peers().addresses.correction(member, info)?;
-                Some((*node, corrected))
-            });
-            let corrections: BTreeMap<u64, MemberInfo> = corrections.collect();
-            // An unfinished change of voters must end before another change is written.
-            let is_changing_voters = membership.get_joint_config().len() > 1;
-            if is_changing_voters || corrections.is_empty() {
-                return Ok(());
-            }
-            (*server.membership_config.log_id(), corrections)
+        let Some(AddressCorrections {
+            membership_log_id,
+            corrections,
+        }) = self.due_address_corrections()
+        else {
+            return Ok(());
         };
         let change = ChangeMembers::SetNodes(corrections.clone());
         match self
@@ -57,6 +50,30 @@ impl Consensus {
             Err(MemberError::NotLeader | MemberError::InProgress) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    fn due_address_corrections(&self) -> Option<AddressCorrections> {
+        let server = self.raft().server_metrics();
+        let server = server.borrow_watched();
+        let membership = server.membership_config.membership();
+        let corrections = membership.nodes().filter_map(|(node, info)| {
+            let member = Member {
+                node: NodeId(*node),
+                incarnation: info.incarnation,
+            };
+            let corrected = self.peers().addresses.correction(member, info)?;
+            Some((*node, corrected))
+        });
+        let corrections: BTreeMap<u64, MemberInfo> = corrections.collect();
+        // An unfinished change of voters must end before another change is written.
+        let is_changing_voters = membership.get_joint_config().len() > 1;
+        if is_changing_voters || corrections.is_empty() {
+            return None;
+        }
+        Some(AddressCorrections {
+            membership_log_id: *server.membership_config.log_id(),
+            corrections,
+        })
     }
 
     /// Returns messages about wrong addresses that masters were started with. All members are still reachable.

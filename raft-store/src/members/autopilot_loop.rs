@@ -16,19 +16,6 @@ use crate::quorum::decide::{self, NodeIdList, QuorumHealth};
 /// Interval between two checks of the members.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Logs the members that have stopped responding, or respond again.
-fn log_silence_changes(silence: &mut SilenceTracker, members: &Members, term: u64, now: Instant) {
-    // For each member, how long it has been silent; `None` unless it is known to be.
-    let silent = members.members.iter().map(|member| {
-        let is_silent = member.alive == Some(false);
-        let silent = is_silent.then(|| member.last_contact.unwrap_or_default());
-        (member.node, silent)
-    });
-    for event in silence.update(term, silent, now) {
-        event.log();
-    }
-}
-
 impl Consensus {
     /// The cluster's health as this leader sees it. On other masters, no member counts as responding.
     #[must_use]
@@ -75,37 +62,15 @@ impl Consensus {
                 last_obstacle = None;
                 continue;
             }
-            let member_states = members.member_states();
             let now = Instant::now();
-            let config = self.autopilot_config();
-
-            // Add this check to the history of the members' health, and decide from that whether the voters should
-            // change.
-            let plan = {
-                let mut history = self.health_history();
-                history.note(term, &member_states, config.max_trailing_entries, now);
-                plan(
-                    &member_states,
-                    &members.awaiting_promotion(),
-                    &history,
-                    config,
-                    now,
-                )
-            };
+            let plan = self.record_health_and_plan(&members, term, now);
             self.update_member_metrics(
                 &members,
                 &self.health_of(&members, term),
                 &mut exported_nodes,
             );
             log_silence_changes(&mut silence, &members, term, now);
-
-            // Carry out the plan. If it meets no obstacle, also correct the outdated addresses of members.
-            let obstacle = match self.execute_plan(&plan).await {
-                Some(obstacle) => Some(obstacle),
-                None => self.correct_addresses().await.err().map(|error| {
-                    format!("to correct the address of a member was not possible: {error}")
-                }),
-            };
+            let obstacle = self.update_membership(&plan).await;
             if obstacle != last_obstacle {
                 if let Some(text) = &obstacle {
                     tracing::info!("autopilot: {text}");
@@ -113,6 +78,32 @@ impl Consensus {
                 last_obstacle = obstacle;
             }
         }
+    }
+
+    /// Adds this check to the history of the members' health, and decides from that whether the voters should change.
+    fn record_health_and_plan(&self, members: &Members, term: u64, now: Instant) -> AutopilotPlan {
+        let member_states = members.member_states();
+        let config = self.autopilot_config();
+        let mut history = self.health_history();
+        history.note(term, &member_states, config.max_trailing_entries, now);
+        plan(
+            &member_states,
+            &members.awaiting_promotion(),
+            &history,
+            config,
+            now,
+        )
+    }
+
+    /// Executes the plan, and then corrects outdated addresses. Stops at the first obstacle, and returns it.
+    async fn update_membership(&self, plan: &AutopilotPlan) -> Option<String> {
+        if let Some(obstacle) = self.execute_plan(plan).await {
+            return Some(obstacle);
+        }
+        let error = self.correct_addresses().await.err()?;
+        Some(format!(
+            "to correct the address of a member was not possible: {error}"
+        ))
     }
 
     /// Executes the planned change, if any. If the change must wait or fails, returns the obstacle as a text for the
@@ -166,5 +157,18 @@ impl Consensus {
             metrics::follower(member.node, member.lag_entries, silence);
         }
         *exported_nodes = nodes;
+    }
+}
+
+/// Logs the members that have stopped responding, or respond again.
+fn log_silence_changes(silence: &mut SilenceTracker, members: &Members, term: u64, now: Instant) {
+    // For each member, how long it has been silent; `None` unless it is known to be.
+    let silent = members.members.iter().map(|member| {
+        let is_silent = member.alive == Some(false);
+        let silent = is_silent.then(|| member.last_contact.unwrap_or_default());
+        (member.node, silent)
+    });
+    for event in silence.update(term, silent, now) {
+        event.log();
     }
 }

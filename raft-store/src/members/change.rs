@@ -137,8 +137,7 @@ impl Consensus {
             .await
     }
 
-    /// One attempt of [`Self::change_members`]. It first drops members from the request that are already gone: those
-    /// removed by an interrupted change that this attempt completes, and then those removed by an earlier request.
+    /// One attempt of [`Self::change_members`].
     async fn change_once(
         &self,
         change: &MembershipChange,
@@ -148,13 +147,7 @@ impl Consensus {
         let mut change = change.clone();
         let mut forced = forced.clone();
         if has_finished_earlier_change {
-            // The interrupted change may have just removed members that this one names. Drop them from the request, or
-            // they would be refused as unknown.
-            let (members, _) = self.members_as_leader()?;
-            let is_member =
-                |node: &NodeId| members.members.iter().any(|member| member.node == *node);
-            change.remove.retain(is_member);
-            forced.retain(is_member);
+            self.omit_non_members(&mut change, &mut forced)?;
             if change.names().is_empty() {
                 return Ok(());
             }
@@ -231,6 +224,20 @@ impl Consensus {
             .await?;
         tracing::info!("completed an interrupted membership change");
         Ok(true)
+    }
+
+    /// An interrupted change that was just finished may have removed members that this one names. They are dropped from
+    /// the request, or they would be refused as unknown.
+    fn omit_non_members(
+        &self,
+        change: &mut MembershipChange,
+        forced: &mut BTreeSet<NodeId>,
+    ) -> Result<(), MemberError> {
+        let (members, _) = self.members_as_leader()?;
+        let is_member = |node: &NodeId| members.members.iter().any(|member| member.node == *node);
+        change.remove.retain(is_member);
+        forced.retain(is_member);
+        Ok(())
     }
 
     /// Lets an operator repeat a change that was partly made. If "remove 4, promote 5" failed after the removal, node 4

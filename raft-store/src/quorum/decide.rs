@@ -209,27 +209,8 @@ pub fn check(
     forced: &BTreeSet<NodeId>,
     lag_entries_max: u64,
 ) -> Result<BTreeSet<NodeId>, ChangeRefusal> {
-    let names = change.names();
-    if names.is_empty() {
-        return Err(ChangeRefusal::Empty);
-    }
-    if let Some(both) = change.promote.intersection(&change.remove).next() {
-        return Err(ChangeRefusal::Itself(*both));
-    }
-    if !forced.is_empty() && *forced != names {
-        return Err(ChangeRefusal::ForcedOther {
-            forced: NodeIdList(forced.clone()),
-            needed: NodeIdList(names),
-        });
-    }
-    let find_member = |node: NodeId| member_states.iter().find(|member| member.node == node);
-    if let Some(unknown) = names.iter().find(|node| find_member(**node).is_none()) {
-        return Err(ChangeRefusal::Unknown(*unknown));
-    }
-    let promoted = change.promote.iter().filter_map(|node| find_member(*node));
-    for new in promoted.filter(|member| !member.voter) {
-        check_ready(new, lag_entries_max)?;
-    }
+    check_names(change, forced)?;
+    check_named_members(member_states, change, lag_entries_max)?;
 
     let is_voter_after = |member: &&MemberState| {
         (member.voter || change.promote.contains(&member.node))
@@ -256,10 +237,46 @@ pub fn check(
         return Err(ChangeRefusal::Even {
             voters: voters_after.len(),
             fewer: voters_after.len() - 1,
-            needed: NodeIdList(names),
+            needed: NodeIdList(change.names()),
         });
     }
     Ok(voters)
+}
+
+/// Checks that the request makes sense in itself.
+fn check_names(change: &MembershipChange, forced: &BTreeSet<NodeId>) -> Result<(), ChangeRefusal> {
+    let names = change.names();
+    if names.is_empty() {
+        return Err(ChangeRefusal::Empty);
+    }
+    if let Some(both) = change.promote.intersection(&change.remove).next() {
+        return Err(ChangeRefusal::Itself(*both));
+    }
+    if !forced.is_empty() && *forced != names {
+        return Err(ChangeRefusal::ForcedOther {
+            forced: NodeIdList(forced.clone()),
+            needed: NodeIdList(names),
+        });
+    }
+    Ok(())
+}
+
+/// Checks that all named nodes are members, and that the learners to promote are ready.
+fn check_named_members(
+    member_states: &[MemberState],
+    change: &MembershipChange,
+    lag_entries_max: u64,
+) -> Result<(), ChangeRefusal> {
+    let names = change.names();
+    let find_member = |node: NodeId| member_states.iter().find(|member| member.node == node);
+    if let Some(unknown) = names.iter().find(|node| find_member(**node).is_none()) {
+        return Err(ChangeRefusal::Unknown(*unknown));
+    }
+    let promoted = change.promote.iter().filter_map(|node| find_member(*node));
+    for new in promoted.filter(|member| !member.voter) {
+        check_ready(new, lag_entries_max)?;
+    }
+    Ok(())
 }
 
 /// Checks that leadership may be transferred to a member. During a transfer to one that is dead or far behind, all
