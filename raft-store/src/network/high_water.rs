@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use prost::Message as _;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_types::{ClusterId, NodeId};
 use tokio::sync::watch;
 
+use super::high_water_format::{mark_from_proto, mark_to_proto, read_marks, write_marks};
 use crate::convert;
 use crate::data_dir::identity::Identity;
 use crate::log::{HighWater, LogGauge};
@@ -105,11 +105,21 @@ struct DiskSamples {
     newer: HighWater,
 }
 
+impl DiskSamples {
+    /// Adds a sample, and returns the one from two calls ago.
+    fn rotate(&mut self, sample: HighWater) -> HighWater {
+        let settled = self.older;
+        self.older = self.newer;
+        self.newer = sample;
+        settled
+    }
+}
+
 impl HighWaterMarks {
     /// Attaches this master's disk and loads the saved marks. Blocks on the disk.
     pub(crate) fn attach_own_disk(&self, own: OwnDisk) {
         let cluster = own.identity.cluster();
-        if let Some(saved) = cluster.and_then(|cluster| read(&own.file, cluster)) {
+        if let Some(saved) = cluster.and_then(|cluster| read_marks(&own.file, cluster)) {
             let mut table = self.table();
             table.marks.clone_from(&saved);
             table.saved = saved;
@@ -142,7 +152,7 @@ impl HighWaterMarks {
             sender: Some(convert::member_to_proto(sender)),
             cluster_id: cluster.map(convert::cluster_to_proto).unwrap_or_default(),
             raft_address,
-            holds: rollback.map(|rollback| to_proto(sender, rollback.on_disk)),
+            holds: rollback.map(|rollback| mark_to_proto(sender, rollback.on_disk)),
         }
     }
 
@@ -151,7 +161,7 @@ impl HighWaterMarks {
         let table = self.table();
         let marks = table.marks.iter();
         marks
-            .map(|(member, mark)| to_proto(*member, *mark))
+            .map(|(member, mark)| mark_to_proto(*member, *mark))
             .collect()
     }
 
@@ -160,12 +170,8 @@ impl HighWaterMarks {
         let Some(own) = self.own.get() else { return };
         let sample = own.log.stable_high_water();
         let mut table = self.table();
-        let DiskSamples { older, newer } = table.own_samples;
-        table.own_samples = DiskSamples {
-            older: newer,
-            newer: sample,
-        };
-        table.raise_mark(own.identity.member(), older);
+        let settled = table.own_samples.rotate(sample);
+        table.raise_mark(own.identity.member(), settled);
     }
 
     /// Merges the marks in another master's response.
@@ -174,7 +180,7 @@ impl HighWaterMarks {
             return;
         }
         let mut table = self.table();
-        for (member, mark) in response.high_water.iter().filter_map(from_proto) {
+        for (member, mark) in response.high_water.iter().filter_map(mark_from_proto) {
             table.raise_mark(member, mark);
         }
     }
@@ -190,7 +196,7 @@ impl HighWaterMarks {
         }
         let mut table = self.table();
         // A sender reports what its disk holds only if it has detected that this is less than its mark.
-        match request.holds.as_ref().and_then(from_proto) {
+        match request.holds.as_ref().and_then(mark_from_proto) {
             Some((member, on_disk)) if member == sender => {
                 let acknowledged = table.marks.get(&member).copied().unwrap_or_default();
                 table.note_rollback(
@@ -318,7 +324,7 @@ impl HighWaterMarks {
             return;
         };
         let marks = self.table().marks.clone();
-        match write(&own.file, cluster, &marks) {
+        match write_marks(&own.file, cluster, &marks) {
             Ok(()) => self.table().saved = marks,
             // The disk may be full, which is reported elsewhere.
             Err(error) => {
@@ -351,54 +357,6 @@ impl MarkTable {
             );
         }
     }
-}
-
-fn to_proto(member: Member, mark: HighWater) -> proto::HighWater {
-    proto::HighWater {
-        member: Some(convert::member_to_proto(member)),
-        term: mark.term,
-        index: mark.index,
-    }
-}
-
-fn from_proto(mark: &proto::HighWater) -> Option<(Member, HighWater)> {
-    let member = convert::member_from_proto(mark.member.as_ref()?).ok()?;
-    let term = mark.term;
-    let index = mark.index;
-    Some((member, HighWater { term, index }))
-}
-
-/// Writes the marks as an `IdentifyResponse`, followed by its CRC-32.
-fn write(
-    file: &std::path::Path,
-    cluster: ClusterId,
-    marks: &BTreeMap<Member, HighWater>,
-) -> std::io::Result<()> {
-    let content = proto::IdentifyResponse {
-        cluster_id: convert::cluster_to_proto(cluster),
-        high_water: marks
-            .iter()
-            .map(|(member, mark)| to_proto(*member, *mark))
-            .collect(),
-        ..Default::default()
-    };
-    let mut bytes = content.encode_to_vec();
-    bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
-    let temporary_path = file.with_extension("new");
-    std::fs::write(&temporary_path, bytes)?;
-    std::fs::rename(temporary_path, file)
-}
-
-/// Reads the saved marks; `None` if the file is missing, incomplete, or of another cluster.
-fn read(file: &std::path::Path, cluster: ClusterId) -> Option<BTreeMap<Member, HighWater>> {
-    let bytes = std::fs::read(file).ok()?;
-    let (content, crc) = bytes.split_last_chunk::<4>()?;
-    if u32::from_be_bytes(*crc) != crc32fast::hash(content) {
-        return None;
-    }
-    let content = proto::IdentifyResponse::decode(content).ok()?;
-    let file_cluster = convert::cluster_from_proto(&content.cluster_id).ok()?;
-    (file_cluster == cluster).then(|| content.high_water.iter().filter_map(from_proto).collect())
 }
 
 #[cfg(test)]
@@ -446,21 +404,5 @@ mod tests {
         // The right disk was put back.
         marks.note_acknowledged(TWO, &vote(3), 9);
         assert_eq!(marks.rollback_of(TWO), None);
-    }
-
-    #[test]
-    fn what_is_written_down_is_of_one_cluster_and_whole() {
-        let dir = tempfile::tempdir().expect("temporary directory");
-        let file = dir.path().join("high-water");
-        let marks = BTreeMap::from([(TWO, at(3, 9))]);
-        write(&file, ClusterId(5), &marks).expect("written");
-        assert_eq!(read(&file, ClusterId(5)), Some(marks));
-        assert_eq!(read(&file, ClusterId(6)), None);
-        let mut bytes = std::fs::read(&file).expect("there");
-        bytes.pop();
-        std::fs::write(&file, &bytes).expect("writable");
-        assert_eq!(read(&file, ClusterId(5)), None);
-        std::fs::write(&file, b"").expect("writable");
-        assert_eq!(read(&file, ClusterId(5)), None);
     }
 }

@@ -10,6 +10,7 @@ mod appends;
 mod client;
 mod gate;
 mod high_water;
+mod high_water_format;
 mod logged_rejections;
 mod peers;
 mod reports;

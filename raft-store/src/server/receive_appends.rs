@@ -27,54 +27,73 @@ const APPENDS_AHEAD: usize = 16;
 /// Least time between two receipts; far below the shortest timeout of an append.
 const RECEIPT_INTERVAL: Duration = Duration::from_millis(100);
 
+type ResponseSender = mpsc::Sender<Result<proto::AppendResponse, Status>>;
+
 impl RaftService {
     /// Handles the leader's requests on one stream, and responds in the same order.
     pub(super) fn receive_appends(
         &self,
         transport: Transport,
         arrivals: Arrivals,
-        mut incoming: Streaming<proto::AppendRequest>,
+        incoming: Streaming<proto::AppendRequest>,
     ) -> Result<tonic::Response<ResponseStream<proto::AppendResponse>>, Status> {
         // Reject the stream if the core is not running yet.
         self.raft()?;
         let service = self.clone();
         // The response headers must not wait for the first request, which may be large.
-        let responses = async_stream(move |responses| async move {
-            // The first request is read here, because its envelope decides whether the sender is admitted.
-            let Some(message) = incoming.message().await? else {
-                return Ok(());
-            };
-            let service = &service;
-            let raft = service.admit(&transport, message.envelope.as_ref()).await?;
-            let (requests, queued_requests) = mpsc::channel(APPENDS_AHEAD);
-            let decode =
-                service.decode_requests(raft, message, incoming, arrivals, requests, &responses);
-            let respond = async {
-                let mut results = pin!(raft.stream_append(ReceiverStream::new(queued_requests)));
-                while let Some(result) = results.next().await {
-                    let result = result.map_err(stopped)?;
-                    let is_sent = service.send_response(&responses, &result).await;
-                    if !is_sent {
-                        break;
-                    }
-                }
-                Ok::<(), Status>(())
-            };
-            // Both futures are polled until `respond` ends or `decode` fails.
-            tokio::pin!(decode, respond);
-            let mut decoding = true;
-            loop {
-                tokio::select! {
-                    // After the leader has closed its side, the requests already received still get responses.
-                    outcome = &mut decode, if decoding => {
-                        decoding = false;
-                        outcome?;
-                    }
-                    outcome = &mut respond => return outcome,
-                }
-            }
+        let responses = stream_fed_by(move |responses| async move {
+            service
+                .serve_appends(&transport, arrivals, incoming, &responses)
+                .await
         });
         Ok(tonic::Response::new(responses))
+    }
+
+    /// Admits the sender by its first request, and serves it until responding ends or decoding fails.
+    async fn serve_appends(
+        &self,
+        transport: &Transport,
+        arrivals: Arrivals,
+        mut incoming: Streaming<proto::AppendRequest>,
+        responses: &ResponseSender,
+    ) -> Result<(), Status> {
+        let Some(message) = incoming.message().await? else {
+            return Ok(());
+        };
+        let raft = self.admit(transport, message.envelope.as_ref()).await?;
+        let (requests, queued_requests) = mpsc::channel(APPENDS_AHEAD);
+        let decode = self.decode_requests(raft, message, incoming, arrivals, requests, responses);
+        let respond = self.respond_in_order(raft, queued_requests, responses);
+        tokio::pin!(decode, respond);
+        let mut decoding = true;
+        loop {
+            tokio::select! {
+                // After the leader has closed its side, the requests already received still get responses.
+                outcome = &mut decode, if decoding => {
+                    decoding = false;
+                    outcome?;
+                }
+                outcome = &mut respond => return outcome,
+            }
+        }
+    }
+
+    /// Passes the queued requests to the Raft core, and sends its results.
+    async fn respond_in_order(
+        &self,
+        raft: &Raft,
+        queued_requests: mpsc::Receiver<AppendEntriesRequest<TypeConfig>>,
+        responses: &ResponseSender,
+    ) -> Result<(), Status> {
+        let mut results = pin!(raft.stream_append(ReceiverStream::new(queued_requests)));
+        while let Some(result) = results.next().await {
+            let result = result.map_err(stopped)?;
+            let is_sent = self.send_response(responses, &result).await;
+            if !is_sent {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Queues `message` and all that follow it on `incoming` in `requests`, until the leader or the Raft core ends the
@@ -86,7 +105,7 @@ impl RaftService {
         mut incoming: Streaming<proto::AppendRequest>,
         arrivals: Arrivals,
         requests: mpsc::Sender<AppendEntriesRequest<TypeConfig>>,
-        responses: &mpsc::Sender<Result<proto::AppendResponse, Status>>,
+        responses: &ResponseSender,
     ) -> Result<(), Status> {
         let accepts_receipts = message.accepts_receipts;
         let mut last_receipt = Instant::now();
@@ -157,7 +176,7 @@ impl RaftService {
     /// Sends a response; returns `false` if the receiver is gone.
     async fn send_response(
         &self,
-        responses: &mpsc::Sender<Result<proto::AppendResponse, Status>>,
+        responses: &ResponseSender,
         result: &AppendResult<TypeConfig>,
     ) -> bool {
         // A request that is rejected with a higher vote came from a deposed leader, and does not count as contact.
@@ -178,7 +197,7 @@ fn follows(raft: &Raft, message: &proto::AppendRequest) -> bool {
 
 /// A stream of what `work` sends. An error that it returns becomes an item too, and may overtake queued ones. `work`
 /// runs only while the stream is polled, and ends when the stream is dropped.
-fn async_stream<T, W, F>(work: W) -> ResponseStream<T>
+fn stream_fed_by<T, W, F>(work: W) -> ResponseStream<T>
 where
     T: Send + 'static,
     W: FnOnce(mpsc::Sender<Result<T, Status>>) -> F,
