@@ -46,46 +46,73 @@ pub(super) fn find_unresolved(
     reports: &ReportedDigests,
     voters: &BTreeSet<u64>,
 ) -> Option<StateDivergence> {
-    let mut is_newest_round = true;
-    let mut result: Option<StateDivergence> = None;
-    // The rounds are examined from the newest to the oldest.
-    for (index, round) in reports.iter().rev() {
-        let voter_reports = round.iter().filter(|(node, _)| voters.contains(&node.0));
+    // From the newest round back to the last one in which a majority agreed.
+    let mut open_rounds = reports
+        .iter()
+        .rev()
+        .filter_map(|(index, reports)| Round::among_voters(*index, reports, voters))
+        .take_while(|round| !round.has_majority());
+    let newest = open_rounds.next()?;
+    if !newest.has_difference() {
+        let older = open_rounds.find(Round::has_difference)?;
+        return Some(StateDivergence {
+            index: older.index,
+            digests: older.digests,
+            is_majority_impossible: true,
+        });
+    }
+    // An older difference has had its time, and is not reopened by a round that is under way.
+    let is_majority_impossible =
+        !newest.can_reach_majority() || open_rounds.any(|older| older.has_difference());
+    Some(StateDivergence {
+        index: newest.index,
+        digests: newest.digests,
+        is_majority_impossible,
+    })
+}
+
+/// The digests that the current voters reported for one log index.
+struct Round {
+    index: u64,
+    digests: BTreeMap<NodeId, u128>,
+    /// The number of reports of the most frequent digest.
+    n_agreeing: usize,
+    n_voters: usize,
+}
+
+impl Round {
+    /// `None` if no voter has reported.
+    fn among_voters(
+        index: u64,
+        reports: &[(NodeId, u128)],
+        voters: &BTreeSet<u64>,
+    ) -> Option<Self> {
+        let voter_reports = reports.iter().filter(|(node, _)| voters.contains(&node.0));
         let digests: BTreeMap<NodeId, u128> = voter_reports.copied().collect();
         let mut counts: BTreeMap<u128, usize> = BTreeMap::new();
         for digest in digests.values() {
             *counts.entry(*digest).or_default() += 1;
         }
-        let Some(largest_group) = counts.values().copied().max() else {
-            // No current voter has reported in this round.
-            continue;
-        };
-        if largest_group * 2 > voters.len() {
-            // A majority agrees, which resolves any difference in this round and in all older ones.
-            break;
-        }
-        let n_missing = voters.len() - digests.len();
-        let can_reach_majority = (largest_group + n_missing) * 2 > voters.len();
-        let is_majority_impossible = !is_newest_round || !can_reach_majority;
-        is_newest_round = false;
-        let all_reports_agree = counts.len() == 1;
-        if all_reports_agree {
-            // This round is merely incomplete, so an older difference may still be unresolved.
-            continue;
-        }
-        // The result describes the newest round with a difference. If that round can still reach a majority, the search
-        // continues: an older unresolved difference has had its time, and marks the majority as impossible.
-        let divergence = result.get_or_insert(StateDivergence {
-            index: *index,
+        Some(Self {
+            index,
             digests,
-            is_majority_impossible,
-        });
-        divergence.is_majority_impossible |= is_majority_impossible;
-        if divergence.is_majority_impossible {
-            break;
-        }
+            n_agreeing: counts.into_values().max()?,
+            n_voters: voters.len(),
+        })
     }
-    result
+
+    fn has_difference(&self) -> bool {
+        self.n_agreeing < self.digests.len()
+    }
+
+    fn has_majority(&self) -> bool {
+        self.n_agreeing * 2 > self.n_voters
+    }
+
+    fn can_reach_majority(&self) -> bool {
+        let n_missing = self.n_voters - self.digests.len();
+        (self.n_agreeing + n_missing) * 2 > self.n_voters
+    }
 }
 
 #[cfg(test)]
