@@ -231,6 +231,7 @@ impl Forwarder {
             () = replaced => return AttemptOutcome::LeaderReplaced,
         };
         match result {
+            // That master is no longer the leader, and did nothing.
             Ok(response) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
                 AttemptOutcome::SafeToRetry
             }

@@ -192,6 +192,7 @@ impl JobRounds {
 
         let to_wire = |call: Call| call.into_wire(cx.leader.cluster, JOBS, &session.framework);
         // Launches, kills and acknowledgements share one transaction with the documents that record them.
+        // An outer error fails the round. An inner one is a refusal, which the engine handles.
         let transaction = async {
             if !has_transaction {
                 return Ok(Ok(()));

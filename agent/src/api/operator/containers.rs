@@ -243,6 +243,7 @@ pub(super) async fn list(
         if is_requested != Some(true) {
             continue;
         }
+        // A nested container belongs to the owner of its outermost container.
         let outermost = containers
             .iter()
             .find(|stats| stats.id.value == container.name.root());

@@ -2,7 +2,7 @@
 //!
 //! sled 0.34 guarantees less than its API suggests: `flush` does not flush the device cache, nodes above 128 KiB go to
 //! files that are never synced, and a large unsynced window can lose everything at a power cut. The rules below hold
-//! under crash models that keep or drop any unsynced write. This file enforces them, and each is needed:
+//! under crash models that keep or drop any unsynced write. This module enforces them, and each is needed:
 //!
 //! 1. sled's settings file, `conf`, is complete and synced before the database is created. The other
 //!    files and directories that sled creates are synced after opening (see also `sled/open.rs`).

@@ -114,6 +114,7 @@ fn first_defect(members: &[GroupMember]) -> Option<String> {
 /// executor is still starting, and end if it is ending.
 fn start_or_queue(core: &mut Core, executor: &InstanceId, ids: Vec<LaunchId>, cx: &mut Cx<'_>) {
     let instance = core.durable.executors.get(executor);
+    // Only a built-in executor is ever `Ready`. A framework's own executor subscribes instead.
     let is_built_in_and_ready = instance.is_some_and(|it| it.phase == ExecutorPhase::Ready);
     if !executors::takes_tasks(core, executor) {
         for id in &ids {
