@@ -207,15 +207,15 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
 
     // 7. Start the background tasks that run on every master, and then the HTTP server.
     // The event hub turns each log entry that is applied from now on into events for subscribers.
-    let applied = consensus.state().get();
-    let index = applied.index;
-    let state = applied.state.clone();
-    let events = EventHub::new(
-        Arc::clone(&cx.identity),
-        (&flags.events).into(),
-        index,
-        state,
-    );
+    let events = {
+        let applied = consensus.state().get();
+        EventHub::new(
+            Arc::clone(&cx.identity),
+            (&flags.events).into(),
+            applied.index,
+            applied.state.clone(),
+        )
+    };
     spawn_background_tasks(&cx, &flags, &events, reachability);
     // Stage 8 needs these. They are built here because the router takes ownership of `cx`.
     let builtin_frameworks = cx.framework_duties();

@@ -133,6 +133,8 @@ async fn lead(
         term,
         streams,
     );
+    // Otherwise this version of the state would stay in memory for the whole term.
+    drop(state);
 
     // Three duties are started separately from `duties`, because each consumes a value that belongs to this term:
     // `applied_effects`, `stream_end_receiver` and `takeover`.
