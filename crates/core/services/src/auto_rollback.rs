@@ -130,9 +130,10 @@ fn rollback_request(
     }
 }
 
-/// If one user upgraded the app and another then scaled it, `deployment` is the scaling. The rollback is made in the
-/// name of the first user, since the second may have no right to run the old version. A deployment of several apps keeps
-/// its own author, because its rollback changes the other apps too.
+/// The principal in whose name `deployment` is undone. Suppose Alice upgrades an app, and Bob scales it before the
+/// upgrade fails. Bob's deployment has taken the app over, so it is the one to undo. But that is done in Alice's name,
+/// since Bob may have no right to run the old version. A deployment of several apps keeps its own author, because its
+/// rollback changes the other apps too.
 fn rollback_author<'a>(
     catalog: &'a Catalog,
     deployment: &'a Deployment,
@@ -155,17 +156,21 @@ fn may_undo_stale_change(catalog: &Catalog, deployment: &Deployment) -> bool {
     let began_before_restore =
         restore::restored_at(&catalog.state).is_some_and(|time| deployment.began <= time);
     let may_be_stale = |change: &AppChange| {
+        // `Stop` is Marathon's name for the deletion of an app.
+        let is_deletion = change.action == Action::Stop;
         // Undoing a deletion brings the old app back. If the app was created again after the backup was taken, the
         // agents have the data of that newer app.
-        let is_deletion_from_backup = began_before_restore && change.action == Action::Stop;
+        let is_deletion_from_backup = began_before_restore && is_deletion;
+        // The comparison may show that the app was changed or stopped after the backup was taken.
         let is_being_compared_with_agents = || {
             let service = catalog.services.get(&change.app);
             service.is_some_and(|it| it.is_under_restore_review())
         };
-        change.undo_would_return_to_backup(catalog)
-            || is_deletion_from_backup
-            || is_being_compared_with_agents()
+        // A user has applied the app anew since the restore, which makes the backup's version outdated.
+        let would_return_to_backup = change.undo_would_return_to_backup(catalog);
+        would_return_to_backup || is_deletion_from_backup || is_being_compared_with_agents()
     };
+    // Until the agents have reported what they run, any app may be newer than the backup.
     deployment.own_changes().any(may_be_stale) || restore::awaits_agents(&catalog.state)
 }
 

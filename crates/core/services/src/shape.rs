@@ -16,8 +16,8 @@ use crate::app::App;
 use crate::volume::VolumeSet;
 use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Service, task_info};
 
-/// The shape of an instance that is placed beside the existing ones which `stays` selects. The caller adds the
-/// volumes to choose from. `region` is that of the masters.
+/// The shape of an instance that is placed beside the existing ones. `stays` is false for those that the caller plans
+/// to stop, such as one to be replaced. The caller adds the volumes to choose from. `region` is that of the masters.
 pub(crate) fn beside_instances<'a>(
     catalog: &'a Catalog,
     definition: &'a Definition,
@@ -100,14 +100,18 @@ fn hosts_of_instances<'a>(
     app: &App,
     constraints: &[Constraint],
 ) -> Vec<&'a Host> {
-    let may_count_draining = !draining_instances_obstruct_replacements(app, constraints);
+    let would_obstruct = draining_instances_obstruct_replacements(app, constraints);
     instances
         .iter()
         .copied()
         .filter(|it| it.is_live_and_reachable())
         .filter(|it| {
-            let stays_on_its_agent = !it.is_on_draining_agent;
-            stays_on_its_agent || (may_count_draining && it.is_active())
+            // An instance that is being killed occupies its host until it ends. But on a draining agent it is already
+            // moving, and must leave its place (its rack, for example) to its replacement.
+            let is_being_killed = !it.is_active();
+            let yields_to_replacement =
+                it.is_on_draining_agent && (would_obstruct || is_being_killed);
+            !yields_to_replacement
         })
         .map(|it| &*it.host)
         .collect()

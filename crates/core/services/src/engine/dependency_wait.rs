@@ -74,8 +74,9 @@ impl<'a> Reconciler<'_, 'a> {
         counted: &[&Instance],
     ) -> Option<Demand> {
         let n_wanted = previous.app.instances.min(newest.app.instances);
-        // The definition's count decides how many volumes may be used. With the higher count, an instance could start
-        // on an older or empty volume, and then survive the scale-down.
+        // A demand uses as many volumes as its definition has instances. If the app shrinks from 3 to 1, a count of 3
+        // would let the one instance start on a spare or empty volume instead of the one that is first in line. The
+        // scale-down would not correct that, since it finds no instance too many.
         let definition = if previous.app.has_persistent_volumes() {
             previous.with_instances(n_wanted)
         } else {
@@ -87,14 +88,18 @@ impl<'a> Reconciler<'_, 'a> {
     }
 }
 
-/// Whether an app's change has begun, so that the app no longer waits, even if an app of an earlier step loses an
-/// instance. The evidence is an instance that runs the newest version's configuration (its settings, apart from those
-/// that need no restart, such as the count).
+/// Whether an app's change counts as begun, so that the app no longer waits for the earlier steps.
 pub(super) fn has_begun(change: &AppChange, newest: &Definition, counted: &[&Instance]) -> bool {
-    // Scaling keeps the configuration, so the instances from before such a change would be false evidence.
-    let is_more_than_scaling = change.action != Action::Scale;
-    // Two kinds of app need not wait for their scaling step. An `everyAgent` app takes its count from its agents and
-    // not from the change. A version at a gate is still being rolled out, so the rule of that gate must decide.
-    let may_scale_early = newest.app.every_agent || newest.progress.is_at_gate();
-    (is_more_than_scaling || may_scale_early) && counted.iter().any(|it| it.runs_config_of(newest))
+    // Scaling keeps the settings, so the instances from before it would pass the test below.
+    if change.action == Action::Scale && !may_scale_early(newest) {
+        return false;
+    }
+    // Once an instance runs with the newest settings, their rollout has begun and is not interrupted.
+    counted.iter().any(|it| it.runs_config_of(newest))
+}
+
+/// An `everyAgent` app takes its count from its agents and not from the change. An app that is scaled during an upgrade
+/// stays at the gate that it has reached, such as its canary, so the rule of that gate must decide.
+fn may_scale_early(newest: &Definition) -> bool {
+    newest.app.every_agent || newest.progress.is_at_gate()
 }
