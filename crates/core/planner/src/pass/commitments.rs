@@ -1,17 +1,11 @@
 //! The first step of a planner pass, which accounts for the resources that earlier passes have given out.
 //!
-//! In a *pass*, the planner finds room for the waiting apps and runs of jobs. It works on `self.cluster`, its *model*
-//! of the agents and of the *pools* (top-level roles with their quotas). The pass first adds these commitments to the
-//! model, because it could otherwise give out the same resources twice:
+//! A pass finds room for waiting apps and runs in `self.cluster`, its model of the agents and pools. This step adds:
 //!
-//! - the outstanding offers to the *engines*, which are the built-in frameworks of apps and jobs;
-//! - the running tasks of jobs;
-//! - the *claims* of runs, which are stored records that keep resources for a run that cannot launch yet.
-//!
-//! What an app or run is about to get through an offer or a claim is also noted in the queue as *promised* to it.
-//!
-//! All other frameworks are *outside* frameworks. This step notes in which pools they wait for resources, and which
-//! offers they have held for too long.
+//! - the outstanding offers to the *engines* (the built-in frameworks of apps and jobs), and the *claims* that keep
+//!   resources for runs that cannot launch yet, so that nothing is given out twice;
+//! - the running tasks of jobs, so that the pass knows what their ends or their preemption would free;
+//! - the pools in which other (*outside*) frameworks wait, and the offers that those have held for too long.
 
 use regency_state::model::Claim;
 use regency_workload::framework::JOBS;
@@ -77,23 +71,17 @@ impl<'a> Pass<'_, 'a> {
     /// `runs` is the job engine's report of its waiting and running runs, if it has made one. `uses_pools` is true if a
     /// pool is configured or the runs use the features of pools.
     pub(super) fn add_runs(&mut self, runs: Option<&mut RunDemands<'a>>, uses_pools: bool) {
-        let state = self.cluster.state;
-        let is_of_run = |claim: &&'a Claim| JOBS.has_id(claim.framework.as_str());
         let Some(runs) = runs else {
-            // It is unknown which runs still wait, so their claims stay stored, and are neither renewed nor released.
-            for claim in state.claims().map(AsRef::as_ref).filter(is_of_run) {
-                self.cluster.add_claim(claim);
-                self.decisions.leave_untouched(claim);
-            }
+            self.keep_all_run_claims();
             return;
         };
         // The queue uses the number of running tasks of each submitter to favour those who have fewer.
         self.queue.n_running = std::mem::take(&mut runs.n_running);
-        // Running tasks are added as candidates for preemption, which is a feature of pools.
+        // Only with pools does a pass preempt running tasks, or claim the room that their ends will free.
         if uses_pools && let Some(list_active_runs) = &runs.list_active_runs {
             self.cluster.add_runs(&list_active_runs(), self.now);
         }
-        // Stored claims hold resources whether or not pools are in use.
+        // These are the stored claims whose runs still wait. They hold resources whether or not pools are in use.
         for claim in runs.claims.iter().copied() {
             self.add_run_claim(claim);
         }
@@ -102,11 +90,21 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
+    /// While it is unknown which runs still wait, their claims stay stored, and are neither renewed nor released.
+    fn keep_all_run_claims(&mut self) {
+        let state = self.cluster.state;
+        let is_of_run = |claim: &&'a Claim| JOBS.has_id(claim.framework.as_str());
+        for claim in state.claims().map(AsRef::as_ref).filter(is_of_run) {
+            self.cluster.add_claim(claim);
+            self.decisions.leave_untouched(claim);
+        }
+    }
+
     /// Adds the stored claim of a run to the model, if it is still valid. The end of the pass releases an invalid
     /// claim.
     ///
-    /// A claim is *assured* if its resources are free, or the tasks that use them are being killed. Such a claim counts
-    /// as promised to the run, and is *retained*: the pass renews it, and offers its resources once they are free.
+    /// A claim is *assured* if its resources are free, or the tasks that use them are being killed. The pass renews
+    /// such a claim, and offers its resources to the run once they are free.
     fn add_run_claim(&mut self, claim: &'a Claim) {
         let framework = self.cluster.state.framework(&claim.framework);
         let has_role =

@@ -28,7 +28,8 @@ use crate::owner::Owner;
 use crate::remaining_quota::{RemainingQuota, Shortage};
 use crate::room_rules::{AvoidedClaims, RoomRules};
 
-/// After this time a new claim is stored although launches keep coming in its way.
+/// Storing a claim rescinds offers, so it is postponed while tasks are about to launch on them. In a busy pool that
+/// may be so in every pass. After this time the claim is stored anyway.
 const POSTPONEMENT_MAX: DurationMs = DurationMs::from_secs(1);
 
 #[derive(PartialEq, Eq)]
@@ -113,6 +114,7 @@ impl<'a> Pass<'_, 'a> {
         rules: RoomRules<'static>,
         amounts: &Quantities,
     ) -> bool {
+        // Only assured claims count: those whose room is free already, or is being freed by kills.
         let ignoring_waiting_claims = RoomRules {
             claims: AvoidedClaims::Assured,
             ..rules
@@ -167,14 +169,18 @@ impl<'a> Pass<'_, 'a> {
         ClaimOutcome::Claimed
     }
 
-    /// Makes frameworks and the other work of the pool respect a claim. `stored_room` is what its owner had claimed before.
+    /// Puts a claim into the model, where it holds for the rest of this pass even if storing it is postponed.
+    /// `stored_room` is what its owner had claimed before.
     fn activate_waiting_claim(
         &mut self,
         role: &'a str,
         mut claim: WaitingClaim,
         stored_room: &RoomByNode,
     ) {
+        // No earlier turn took the pool's claim, so the pool's remaining work must leave this room alone.
         claim.is_first_in_pool = true;
+        // This says that the owner has a stored claim, perhaps with other room. It keeps that claim from being released
+        // while the change is postponed.
         claim.is_stored = !stored_room.is_empty();
         // The allocator, which offers free resources to frameworks, knows only of stored claims. It would otherwise
         // offer the newly claimed room.
@@ -196,7 +202,8 @@ impl<'a> Pass<'_, 'a> {
         !claims.any(|(claim_pool, claim)| *claim_pool != pool && claim.owner == *owner)
     }
 
-    /// Adds a claim to the plan. A changed claim that would disturb launches is left to a later pass.
+    /// Adds a claim to the plan, which is stored after the pass. A changed claim that would disturb launches is left
+    /// to a later pass.
     fn store_or_postpone(&mut self, role: &'a str, claim: &WaitingClaim, stored_room: &RoomByNode) {
         let has_changed = claim.parts != *stored_room;
         if has_changed && self.would_rescind_launches(PoolName::from_role(role), claim) {
