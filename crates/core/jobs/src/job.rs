@@ -113,6 +113,8 @@ pub(crate) enum JobVersion {
         at: ClusterTime,
         request: Option<String>,
     },
+    /// A document that the catalog could not decode. It gives no definition to launch from, but unlike a removal it
+    /// does not mark older versions and runs as removed.
     #[serde(skip)]
     Unreadable,
 }
@@ -129,6 +131,7 @@ impl JobVersion {
 /// The part of a job's history that outlives its runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JobRecord {
+    /// The key is the id of the schedule, which has the same syntax and type as that of a job.
     pub(crate) schedules: BTreeMap<JobId, ScheduleRecord>,
     /// The time since which its schedules start nothing. It outlasts changes of the definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -220,7 +223,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Its newest definition, unless it was removed.
+    /// Its newest definition, unless the job was removed or its newest version is unreadable.
     pub(crate) fn definition(&self) -> Option<&Arc<Definition>> {
         self.versions.get_max()?.1.definition()
     }

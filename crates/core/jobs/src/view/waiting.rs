@@ -39,6 +39,7 @@ impl View<'_> {
     /// The reason why the next attempt does not start, for a run that is neither blocked, ending, nor placed in a peer.
     fn next_attempt_reason(&self, run: &Run) -> Option<String> {
         let definition = self.catalog.definition_of(run)?;
+        // A `Blocker` is any unmet precondition of a launch. Most of them pass without an operator.
         match blocker(self.catalog, run) {
             Some(Blocker::Dependency(job)) => Some(format!("waits for {job}")),
             Some(Blocker::EarlierRun(key)) => Some(format!(
@@ -53,22 +54,26 @@ impl View<'_> {
             Some(Blocker::AgentsAwaited) => {
                 Some("waits until the agents have reported to the restored cluster".to_owned())
             }
-            // The run only lacks a cluster that takes it, so each of its clusters gives a reason.
-            None | Some(Blocker::Peer) if may_still_start_in_peer(run) => {
-                let local_reason = || {
-                    self.launch_obstacle(run, definition)
-                        .unwrap_or_else(|| self.no_room_reason(run, definition))
-                };
-                Some(self.reasons_by_cluster(run, definition, &local_reason))
-            }
-            // `waiting_reason` reports these cases before it calls this function.
-            Some(Blocker::Held | Blocker::Orphan(_) | Blocker::Peer) => None,
-            // Nothing else holds the attempt back, so what it lacks is room on an agent.
-            None if self.has_due_attempt(run, definition) => {
-                Some(self.no_room_reason(run, definition))
-            }
-            None => self.retry_reason(run),
+            // These two need an operator, so `blocked_reason` reports them.
+            Some(Blocker::Held | Blocker::Orphan(_)) => None,
+            // No peer has the run yet, so `Peer` only means that one is tried before this cluster.
+            Some(Blocker::Peer) | None => self.ready_run_reason(run, definition),
         }
+    }
+
+    /// What a run that meets its preconditions waits for: a cluster that takes it, room on an agent, or a retry.
+    fn ready_run_reason(&self, run: &Run, definition: &Definition) -> Option<String> {
+        if may_still_start_in_peer(run) {
+            let local_reason = || {
+                self.launch_obstacle(run, definition)
+                    .unwrap_or_else(|| self.no_room_reason(run, definition))
+            };
+            return Some(self.reasons_by_cluster(run, definition, &local_reason));
+        }
+        if self.has_due_attempt(run, definition) {
+            return Some(self.no_room_reason(run, definition));
+        }
+        self.retry_reason(run)
     }
 
     fn has_due_attempt(&self, run: &Run, definition: &Definition) -> bool {
