@@ -2,7 +2,8 @@
 //! Each has one document, `discovery/port/NUMBER`. Keys and values are a stored format.
 //!
 //! An *upstream* is a port of an app that a task connects to. `regency discovery` listens at the
-//! stable port and forwards to its *target*: that port of the app, or a virtual address (VIP).
+//! stable port and forwards to its *target*: that port of the app, or a virtual address (VIP). The port
+//! also has a role, so that an app of another role gets no connections by taking over the target's id.
 //!
 //! A stable port keeps its target as long as a task or a stored version of a definition names it. Otherwise a task that
 //! still uses the port number could send its passwords to a different app.
@@ -30,13 +31,14 @@ pub const KIND: DocumentKind = DocumentKind::new::<PortRecord>(
     FEATURE_LEVEL_DISCOVERY,
 );
 
-/// The role of a port whose app has not existed yet. The port takes the role of the first app with that id.
+/// The role of a port that was bound before its app existed, in a cluster without ACLs; see [`role_of_missing_app`].
+/// The port takes the role of the first app with that id.
 pub const UNDECIDED_ROLE: &str = "";
 
 /// The document of one port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PortRecord {
-    /// The role that its backends must have.
+    /// The role that a task must have to receive the port's connections.
     pub role: String,
     /// What it leads to.
     pub target: PortTarget,
@@ -83,7 +85,8 @@ impl PortRecord {
         document::decode(state.document(&document_key(port))?).ok()
     }
 
-    /// Whether it leads where an upstream expects.
+    /// Whether it leads where an upstream expects. An upstream with an undecided role accepts any role, because the
+    /// record may have got its role since. An upstream that has a role requires exactly that one.
     #[must_use]
     pub fn matches(&self, upstream: &BoundUpstream) -> bool {
         let PortTarget::App(target) = &self.target else {
