@@ -30,8 +30,9 @@ pub(crate) mod reservations;
 /// Registers or reregisters the agent, and requires its inventory.
 ///
 /// The commands that are queued for an agent are numbered, and the agent may have seen the same numbers in the other
-/// cluster. Even so, they are not renumbered here: `AdoptAgent` may be applied twice, and by the second time the agent
-/// may have confirmed some commands by their present numbers.
+/// cluster. The leader's `Attached` message resolves that: it resets the agent's counter to `confirmed_seq`.
+/// Renumbering here would be wrong: `AdoptAgent` may be applied twice, and by the second time the agent may have
+/// confirmed some commands by their present numbers.
 pub(crate) fn adopt_agent(state: &mut State, AdoptAgent(command): &AdoptAgent) -> ApplyResult {
     let mut result = if state.agents.contains_key(&command.agent) {
         reregister(state, command)
@@ -117,12 +118,21 @@ pub(crate) fn prepare_inventory(state: &mut State, command: &PrepareInventory) -
     if let Some(reported) = &command.checkpointed {
         reservations::replace(state, &agent.id, reported);
     }
-    for resources in &command.reservations_of_ended_tasks {
-        // An agent that stores no reservations reports those that its ended tasks used, and this call creates them
-        // again in the state. If they do not fit, they were released after the task ended, so the result is ignored.
-        reservations::try_make_room(state, &agent.id, resources);
-    }
+    recreate_reservations_of_ended_tasks(state, &agent.id, command);
     ApplyResult::done(effects)
+}
+
+/// An agent that stores no reservations reports those that its ended tasks used.
+fn recreate_reservations_of_ended_tasks(
+    state: &mut State,
+    agent: &AgentId,
+    command: &PrepareInventory,
+) {
+    for resources in &command.reservations_of_ended_tasks {
+        // Making room for reserved resources creates their missing reservations. If they do not fit, they were
+        // released after the task ended, so the result is ignored.
+        reservations::try_make_room(state, agent, resources);
+    }
 }
 
 /// Drops the queued commands that destroy volumes: since the backup, the agent may have destroyed such a volume and
@@ -137,8 +147,8 @@ fn drop_queued_volume_destructions(state: &mut State, command: &PrepareInventory
     if agent.outbox.values().any(destroys) {
         let pending = std::mem::take(&mut agent.outbox).into_iter();
         agent.outbox = pending.filter(|(_, order)| !destroys(order)).collect();
-        // Renumber the remaining commands to close the gaps. Nothing is sent during an inventory, so the numbers above
-        // the confirmed one are free.
+        // An agent executes no command after a gap in the numbers, so close the gaps. Nothing is sent during an
+        // inventory, so the numbers above the confirmed one are free.
         let confirmed = agent.confirmed_seq;
         outbox::renumber_after(state, &command.agent, confirmed);
     }
@@ -178,6 +188,8 @@ fn complete_superseded_launches(state: &mut State, command: &PrepareInventory) {
             // The backup has the task on another agent, and the framework may since have relaunched it on this one.
             is_unconfirmed_by_its_agent(state, known) && known.generation < running.generation
         };
+        // The agent may still run a launch whose end this state has reported. That end is final, so such a launch
+        // supersedes nothing.
         if !is_known_launch_over || inventory::is_completed(state, running) {
             continue;
         }
