@@ -49,7 +49,7 @@ pub(super) struct AttemptOutcome {
     /// The period over which the leader wants its agents to spread their reconnects.
     pub(super) reattach_spread: Duration,
     reason: Option<String>,
-    /// The address to try next, from a refusal or from the driver.
+    /// The address to try next, which the called master named in its refusal.
     pub(super) redirect: Option<String>,
     /// The hint of another master that ended the attempt.
     pub(super) new_leader_hint: Option<LeaderHint>,
@@ -62,9 +62,14 @@ impl AttemptOutcome {
     }
 
     fn note_leave_request(&mut self, leave: Option<LeaveRequest>) {
-        if let Some(leave) = leave {
-            self.reason = Some(leave.why);
-            self.redirect = leave.hint;
+        if let Some(LeaveRequest {
+            why,
+            hint: redirect,
+            ..
+        }) = leave
+        {
+            self.reason = Some(why);
+            self.redirect = redirect;
         }
     }
 
@@ -75,9 +80,9 @@ impl AttemptOutcome {
             Message::Refused(refused) => {
                 self.is_follower = refused.reason() == Reason::NotLeader;
                 self.reason = Some(refused.message.clone());
-                // The driver's `LeaveRequest` names the leader too, but may come late.
+                // The driver's `LeaveRequest` repeats this address, but may come too late.
                 self.redirect =
-                    Some(refused.leader_address.clone()).filter(|hint| !hint.is_empty());
+                    Some(refused.leader_address.clone()).filter(|address| !address.is_empty());
                 self.retry_after = Some(delay(refused.retry_after_ms)).filter(|d| !d.is_zero());
             }
             Message::Attached(attached) => {
@@ -306,7 +311,7 @@ async fn forward_messages(
         // While a large message arrives, the driver must know that the master is not silent.
         let mut report_progress = || {
             if transfer.take_due_report(Instant::now()) {
-                // A driver whose queue is full has messages of this stream to read.
+                // If the queue is full, the event is not needed: the queued messages show that the master is alive.
                 let _ = events.try_send(StreamEvent::Receiving(stream));
             }
         };
@@ -323,7 +328,7 @@ async fn forward_messages(
             }
         }
     }
-    // A refusal ends the stream; the leave request that it triggers names the actual leader.
+    // A refusal ends the stream; the driver's answer to it replaces the refusal's reason and redirect.
     outcome.note_leave_request(wait_for_late_leave(stream, leave_requests).await);
     Ok(())
 }
