@@ -1,4 +1,4 @@
-//! Limits for the files and sessions of agents that a master proxies.
+//! Limits for what a master proxies to agents: requests for files or usage, and sessions of `regency exec`.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::slots::SlotLimit;
 pub(crate) struct AgentProxyLimits {
     pub(crate) requests: Arc<Semaphore>,
     pub(crate) answer_bytes_max: usize,
-    /// Apart from `requests`, because a session can last for days.
+    /// Running commands of `regency exec`. They do not count as `requests`, because one can last for days.
     pub(crate) sessions: SlotLimit,
 }
 
