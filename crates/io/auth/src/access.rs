@@ -158,8 +158,8 @@ impl Access {
         });
     }
 
-    /// Authenticates a request. Valid credentials count also where none are required; invalid ones are ignored
-    /// there, as in Mesos.
+    /// Authenticates a request. Valid credentials count also where none are required; invalid ones cause no
+    /// refusal there, as in Mesos.
     ///
     /// # Errors
     /// When the request is forged by another site, is not authenticated where it must be, or is one too many.
@@ -198,7 +198,7 @@ impl Access {
     }
 
     /// Sets the caller's principal from the request's token or password, unless its certificate or peer cluster takes
-    /// precedence. An invalid credential clears the principal.
+    /// precedence. If the credential decides and is invalid, the caller is anonymous, even with a certificate.
     async fn apply_credential(&self, head: &Parts, caller: &mut Caller) -> Option<TokenRejection> {
         let credential = Credential::from_headers(&head.headers, &caller.policy)?;
         if !self.decides_principal(&credential, caller) {
@@ -237,8 +237,9 @@ impl Access {
         if caller.principal.is_none() {
             return true;
         }
-        // An issued token overrides a certificate. A client may have a certificate only because the port requires one,
-        // and a follower that forwards a request may not know yet that the token was revoked.
+        // An issued token overrides a certificate. A client may have a certificate only because the port requires one.
+        // And with a master's certificate, the principal is the one that the forwarding follower found. The token is
+        // checked again here, since that follower may not know yet that it was revoked.
         self.0.issued.get().is_some() && matches!(credential, Credential::Issued(_))
     }
 
@@ -403,13 +404,13 @@ fn authenticated_realms(
 ) -> Result<BTreeSet<Realm>, LoadError> {
     let can_authenticate =
         flags.credentials.is_some() || flags.tokens.is_some() || tls != Mode::Off;
-    let mut set_flags = realm_flags.iter().filter(|it| it.is_set);
-    if !can_authenticate && let Some(RealmFlag { flag, .. }) = set_flags.next() {
+    let set_flags = || realm_flags.iter().filter(|it| it.is_set);
+    if !can_authenticate && let Some(RealmFlag { flag, .. }) = set_flags().next() {
         return Err(LoadError(format!(
             "{flag} is set, but nobody could authenticate; add --credentials, --tokens or --tls"
         )));
     }
-    Ok(set_flags.map(|it| it.realm).collect())
+    Ok(set_flags().map(|it| it.realm).collect())
 }
 
 /// The flags that the process lacks to be safely reachable from other hosts.
