@@ -1,7 +1,10 @@
 //! Authorization of writes: the ACL action and object of each, as in Mesos' `src/master/authorization.cpp`.
 //!
 //! An ACL allows a principal an *action* on an *object*, which is usually a role, a user or another principal.
-//! `Caller::authorize` checks one object, and `Caller::authorize_all` requires the action for every object.
+//!
+//! * `authorize(action, Some(name))` checks one object. A missing owner or creator has the name `""`.
+//! * `authorize(action, None)` has no object, so it skips the ACL entries that list objects by name.
+//! * `authorize_all(action)` requires every object, so the denial of a single name refuses it too.
 
 use prost::Message as _;
 use regency_auth::{AccessDenied, Action, Caller, operation};
@@ -185,6 +188,7 @@ pub(crate) fn authorize_operation(
         ResourceOperation::Destroy(resources) => {
             let creators = resources.iter().map(|(key, _)| {
                 let volume = key.disk.as_ref()?.persistence.as_ref()?;
+                // As in Mesos, a missing creator is the empty name, while a missing reserver is no object.
                 volume.principal.as_deref().or(Some(""))
             });
             authorize_each(caller, Action::DestroyVolumes, creators)
