@@ -33,7 +33,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The settings in which the writing routes differ.
 pub(in crate::api) struct WriteRules {
-    /// Selects the write queue, and the engine that is locked during the write.
+    /// Selects the write queue, and so the *engine* (the loop that runs the apps or the jobs) that the write locks.
     pub(in crate::api) store: Store,
     /// The name of the required feature, in the plural, and its level. A new cluster takes a moment to reach it.
     pub(in crate::api) required_feature: Option<(&'static str, u32)>,
@@ -172,14 +172,17 @@ impl RequestContext {
         // A retry gets here if its result was too large for the receipt. It must not make a second change.
         let mut plan = make_plan(self, base)?;
         let is_change = !plan.change.is_empty();
-        if is_retry && is_change {
-            return Err(Error::Conflict("this request was carried out before, and its result is no longer known; to make it again, use a new Idempotency-Key".to_owned()));
-        }
-        // A request with an idempotency key gets a receipt even if it changes nothing, such as one that sets a value to
-        // what it already is. Otherwise its late retry could undo another client's change of that value.
-        let needs_receipt_without_change =
-            !is_retry && plan.stores_result_for_retry && self.idempotency_key().is_some();
-        if !is_change && !needs_receipt_without_change {
+        let updates_receipt = match (is_retry, is_change) {
+            (true, true) => {
+                return Err(Error::Conflict("this request was carried out before, and its result is no longer known; to make it again, use a new Idempotency-Key".to_owned()));
+            }
+            (true, false) => false,
+            (false, true) => true,
+            // A request with an idempotency key gets a receipt even if it only sets a value to what it already is.
+            // Otherwise its late retry could undo another client's change of that value.
+            (false, false) => plan.stores_result_for_retry && self.idempotency_key().is_some(),
+        };
+        if !updates_receipt {
             return Ok((plan.change, plan.result));
         }
         let audit = plan.audit.filter(|_| is_change);
@@ -191,7 +194,8 @@ impl RequestContext {
         });
         let result_to_record = plan.stores_result_for_retry.then(|| json!(plan.result));
         check_masters_can_read(&plan.change, base)?;
-        // If there is no result to record, these writes only remove an earlier receipt with the same key.
+        // The client may have used this key for a different request before. These writes replace that request's
+        // receipt, or only remove it if there is no result to record.
         let receipt_writes = identity.record(&base.state, base.now, result_to_record);
         plan.change.writes.extend(receipt_writes);
         Ok((plan.change, plan.result))
