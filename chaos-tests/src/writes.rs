@@ -76,7 +76,7 @@ impl Writes {
 /// The id of a framework that subscribed and went away; it is remembered for an hour.
 ///
 /// # Panics
-/// When it is not acknowledged within two minutes, however often it was tried.
+/// When it is refused, or not acknowledged within two minutes, however often it was tried.
 pub async fn write(masters: &[String]) -> String {
     let (framework, mut events) = Framework::builder("written")
         .masters(masters.iter().cloned())
@@ -84,20 +84,25 @@ pub async fn write(masters: &[String]) -> String {
         .connect()
         .expect("good addresses");
     let written = async {
-        let mut subscribed = false;
+        // `framework.id()` will not do: it is `None` if the response arrives after the stream has broken.
+        let mut id = None;
         loop {
             tokio::select! {
-                event = events.next() => subscribed |= matches!(event?, Event::Subscribed { .. }),
+                event = events.next() => match event.expect("the subscription goes on") {
+                    Event::Subscribed { framework_id, .. } => id = Some(framework_id.value),
+                    Event::Refused(reason) => panic!("the framework {id:?} was refused: {reason}"),
+                    _ => {}
+                },
                 // One that never makes a call is forgotten after a minute.
-                called = framework.suppress(&[]), if subscribed => match called {
-                    Ok(()) => return framework.id().map(|id| id.value),
+                called = framework.suppress(&[]), if id.is_some() => match called {
+                    Ok(()) => return id.expect("the call waited for it"),
                     Err(_) => tokio::time::sleep(BETWEEN_WRITES).await,
                 },
             }
         }
     };
     let id = tokio::time::timeout(PATIENCE * 2, written).await;
-    id.ok().flatten().expect("a subscription")
+    id.expect("a subscription in time")
 }
 
 /// Returns the ids of all frameworks that a master knows once it has applied all acknowledged writes. Retries while the
