@@ -68,7 +68,7 @@ pub fn run_seed(seed: u64) -> CheckResult<ServiceCoverage> {
         // A deployment takes many more commits than a history has calm moments.
         while run.rng.chance(50) {
             run.act()?;
-            run.fail_broken_releases();
+            run.fail_broken_releases()?;
             run.world.calm_step(n, op)?;
         }
         run.act()?;
@@ -135,26 +135,28 @@ impl Run {
     }
 
     /// Ends the processes of broken releases once the masters know that they run.
-    fn fail_broken_releases(&mut self) {
+    fn fail_broken_releases(&mut self) -> CheckResult {
         let state = self.world.state().clone();
         let is_due = |key: &TaskKey| {
             state
                 .task(key)
                 .is_some_and(|it| it.state == TaskState::Running && service_rules::is_broken(it))
         };
-        for agent in self
-            .world
-            .agents
-            .iter_mut()
-            .filter(|it| it.stopped.is_none())
-        {
+        for index in 0..self.world.agents.len() {
+            let agent = &self.world.agents[index];
+            if agent.stopped.is_some() {
+                continue;
+            }
             for id in agent.machine.processes_in(ProcessPhase::Running) {
                 if framework::SERVICES.has_id(id.key.framework.as_str()) && is_due(&id.key) {
-                    agent.machine.end(id, Exit::Exited(127));
+                    // Through the world, which must notice if the agent crashes while it records the exit.
+                    self.world
+                        .with_machine(index, |machine| machine.end(id, Exit::Exited(127)))?;
                     self.n_failures += 1;
                 }
             }
         }
+        Ok(())
     }
 
     fn request(&mut self, cx: Context<'_>) -> CheckResult {
