@@ -2,17 +2,21 @@
 
 #![allow(
     clippy::print_stdout,
+    clippy::print_stderr,
     reason = "it is a program for people at a terminal"
 )]
 
+use std::num::NonZeroUsize;
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use regency_scripted::simulation::{Campaign, Profile, trace};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs random histories of apps, jobs, pools, agent groups, faults and restores.
 #[derive(Parser)]
@@ -26,6 +30,9 @@ struct Flags {
     /// Number of histories, one per seed.
     #[arg(long, default_value_t = 1_000)]
     count: u64,
+    /// Number of histories to run in parallel.
+    #[arg(long, default_value = "2")]
+    threads: NonZeroUsize,
     /// Number of histories that are shrunk and printed for each broken rule.
     #[arg(long, default_value_t = 1)]
     examples: usize,
@@ -41,10 +48,17 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let began = Instant::now();
-    let campaign = Campaign::run(
-        flags.profile,
-        flags.from..flags.from.saturating_add(flags.count),
-    );
+    let seeds = flags.from..flags.from.saturating_add(flags.count);
+    let mut last_report = began;
+    let campaign = Campaign::run_parallel(flags.profile, seeds, flags.threads, |campaign| {
+        if last_report.elapsed() >= PROGRESS_INTERVAL {
+            last_report = Instant::now();
+            eprintln!("{} of {} histories", campaign.n_histories(), flags.count);
+            for line in campaign.broken_rules() {
+                eprintln!("  {line}");
+            }
+        }
+    });
     let seconds = began.elapsed().as_secs_f64();
     print!("{}", campaign.coverage());
     let failures = campaign.failures(flags.examples);

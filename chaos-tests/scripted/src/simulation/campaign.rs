@@ -1,11 +1,15 @@
 //! A campaign of many histories, and the report on those that fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
 use std::ops::Range;
+use std::sync::mpsc;
+use std::{iter, thread};
 
 use super::coverage::Coverage;
 use super::profile::Profile;
 use super::step::Step;
+use super::world::Outcome;
 use super::{generator, history};
 use crate::shrink::minimize;
 
@@ -18,32 +22,74 @@ pub struct Campaign {
     profile: Profile,
     n_histories: u64,
     coverage: Coverage,
-    failing_seeds: BTreeMap<&'static str, Vec<u64>>,
+    failing_seeds: BTreeMap<&'static str, BTreeSet<u64>>,
 }
 
 impl Campaign {
     /// Runs one history for each seed.
     #[must_use]
     pub fn run(profile: Profile, seeds: Range<u64>) -> Self {
+        Self::run_parallel(profile, seeds, NonZeroUsize::MIN, |_| {})
+    }
+
+    /// Like [`Self::run`], with the same result for any number of threads. Calls `on_progress` after each history.
+    #[must_use]
+    pub fn run_parallel(
+        profile: Profile,
+        seeds: Range<u64>,
+        n_threads: NonZeroUsize,
+        mut on_progress: impl FnMut(&Self),
+    ) -> Self {
         let mut campaign = Self {
             profile,
             n_histories: 0,
             coverage: Coverage::default(),
             failing_seeds: BTreeMap::new(),
         };
-        for seed in seeds {
-            let outcome = history::run(profile, seed, &generator::steps(profile, seed), false);
-            campaign.n_histories += 1;
-            campaign.coverage.add(&outcome.coverage);
-            for violation in outcome.violations {
-                campaign
-                    .failing_seeds
-                    .entry(violation.invariant)
-                    .or_default()
-                    .push(seed);
+        let (sender, outcomes) = mpsc::sync_channel(n_threads.get());
+        thread::scope(|scope| {
+            for (index, sender) in iter::repeat_n(sender, n_threads.get()).enumerate() {
+                let thread_seeds = seeds.clone().skip(index).step_by(n_threads.get());
+                scope.spawn(move || {
+                    for seed in thread_seeds {
+                        let steps = generator::steps(profile, seed);
+                        let outcome = history::run(profile, seed, &steps, false);
+                        sender
+                            .send((seed, outcome))
+                            .expect("outcomes are read until all threads have ended");
+                    }
+                });
             }
-        }
+            for (seed, outcome) in outcomes {
+                campaign.record(seed, &outcome);
+                on_progress(&campaign);
+            }
+        });
         campaign
+    }
+
+    fn record(&mut self, seed: u64, outcome: &Outcome) {
+        self.n_histories += 1;
+        self.coverage.add(&outcome.coverage);
+        for violation in &outcome.violations {
+            self.failing_seeds
+                .entry(violation.invariant)
+                .or_default()
+                .insert(seed);
+        }
+    }
+
+    /// The number of histories that have ended.
+    #[must_use]
+    pub fn n_histories(&self) -> u64 {
+        self.n_histories
+    }
+
+    /// One line for each broken rule, with its first seeds.
+    pub fn broken_rules(&self) -> impl Iterator<Item = String> {
+        self.failing_seeds
+            .iter()
+            .map(|(rule, seeds)| describe_broken_rule(rule, seeds))
     }
 
     /// The situations that the histories have reached.
@@ -57,11 +103,7 @@ impl Campaign {
     pub fn failures(&self, n_examples: usize) -> Vec<String> {
         let mut all = Vec::new();
         for (rule, seeds) in &self.failing_seeds {
-            let first = &seeds[..seeds.len().min(SEEDS_LISTED_MAX)];
-            all.push(format!(
-                "{} histories break '{rule}', first the seeds {first:?}",
-                seeds.len()
-            ));
+            all.push(describe_broken_rule(rule, seeds));
             all.extend(
                 seeds
                     .iter()
@@ -72,6 +114,14 @@ impl Campaign {
         all.extend(self.coverage.shortfalls(self.profile, self.n_histories));
         all
     }
+}
+
+fn describe_broken_rule(rule: &str, seeds: &BTreeSet<u64>) -> String {
+    let first: Vec<_> = seeds.iter().take(SEEDS_LISTED_MAX).collect();
+    format!(
+        "{} histories break '{rule}', first the seeds {first:?}",
+        seeds.len()
+    )
 }
 
 /// The whole history of a seed, in words.
@@ -290,6 +340,21 @@ mod tests {
                 [""; 0]
             );
         }
+    }
+
+    #[test]
+    fn threads_run_each_seed_once() {
+        let profile = Profile::Mixed;
+        let n_threads = NonZeroUsize::new(3).expect("it is not zero");
+        let mut progress = Vec::new();
+        let parallel = Campaign::run_parallel(profile, 5..9, n_threads, |campaign| {
+            progress.push(campaign.n_histories());
+        });
+        assert_eq!(progress, [1, 2, 3, 4]);
+        assert_eq!(
+            parallel.coverage().to_string(),
+            Campaign::run(profile, 5..9).coverage().to_string()
+        );
     }
 
     #[test]
