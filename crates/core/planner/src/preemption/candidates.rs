@@ -78,6 +78,15 @@ impl Cluster<'_> {
         })
     }
 
+    /// Whether the end of a victim gives `own_pool` anything. On an agent that takes no tasks, as when it drains, a kill
+    /// frees only quota. In another pool that even does harm, since free room must then be kept for its guarantee.
+    pub(super) fn frees_room_or_quota(&self, victim: VictimIndex, own_pool: PoolName<'_>) -> bool {
+        let victim = &self.attempts.victims[victim];
+        let mut tasks = victim.tasks.iter();
+        victim.pool == own_pool
+            || tasks.any(|task| self.usable_node_index_of(&task.agent).is_some())
+    }
+
     /// The resources in which the use of `pool` is compared with its guarantee: the scarce ones that any pool is
     /// guaranteed, or if there are none, those that `pool` is guaranteed.
     ///

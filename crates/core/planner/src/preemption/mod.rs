@@ -131,6 +131,7 @@ impl<'a> Cluster<'a> {
         let candidates = self.victims_in_order(pool, scarce, |victim| {
             self.is_outranked_by(victim, pool, run_priority, justification)
                 && self.is_unprotected(victim, pool, scarce)
+                && self.frees_room_or_quota(victim, pool)
         });
         let justified_rules = RoomRules {
             within_own_guarantee_of: match justification {
@@ -181,6 +182,22 @@ mod tests {
         site.want(Work::app("web", 1, 1).in_role("batch"));
         site.settle();
         assert_eq!(site.running(), json!({"render": 3, "train": 1, "web": 1}));
+    }
+
+    #[test]
+    fn a_task_on_a_deactivated_agent_does_not_prevent_the_preemption_of_another() {
+        let mut site = Site::new(&["cpus:2", "cpus:2"]);
+        site.set_pool(Pool::new("batch").guarantee("cpus:2"));
+        site.set_pool(Pool {
+            priority: 90,
+            ..Pool::new("high")
+        });
+        site.want(Work::run("render", 2, 2).in_role("batch").preemptible());
+        site.settle();
+        site.deactivate(0);
+        site.want(Work::app("web", 2, 1).in_role("high"));
+        site.settle();
+        assert_eq!(site.running(), json!({"render": 1, "web": 1}));
     }
 
     #[test]
