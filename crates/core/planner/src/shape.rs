@@ -8,6 +8,7 @@
 //! A shape always describes the next task to place. The planner calls `record_placed_task` after each placement, since
 //! constraints and volumes depend on the earlier tasks.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use regency_resources::{Milli, Quantities, ResourceKey, Resources};
@@ -26,6 +27,9 @@ const GPUS: usize = 3;
 pub struct Shape<'a> {
     /// Its scalars and constraints.
     pub needs: Requirements<'a>,
+    /// Replaces `needs` once the app's instances that are being killed have ended, and no longer count for its
+    /// constraints. `None` if that makes no difference.
+    pub needs_after_kills: Option<Box<Requirements<'a>>>,
     /// The host ports that it needs. `Some(0)` asks for any free port, and `None` for no port.
     pub ports: Vec<Option<u16>>,
     /// `None` without persistent volumes.
@@ -106,11 +110,24 @@ impl<'a> Shape<'a> {
     pub fn for_run(needs: Requirements<'a>) -> Self {
         Self {
             needs,
+            needs_after_kills: None,
             ports: Vec::new(),
             volumes: None,
             instances: None,
             is_moving: false,
             slots: None,
+        }
+    }
+
+    /// The shape once the app's instances that are being killed have ended.
+    pub(crate) fn after_kills(&self) -> Cow<'_, Self> {
+        match &self.needs_after_kills {
+            None => Cow::Borrowed(self),
+            Some(needs) => Cow::Owned(Self {
+                needs: Requirements::clone(needs),
+                needs_after_kills: None,
+                ..self.clone()
+            }),
         }
     }
 
@@ -228,6 +245,9 @@ impl<'a> Shape<'a> {
             volumes.n_new = volumes.n_new.saturating_sub(1);
         }
         self.needs.record_placement(host);
+        if let Some(needs) = &mut self.needs_after_kills {
+            needs.record_placement(host);
+        }
     }
 
     /// Whether an agent that `mismatch` excludes may be admitted once other tasks are placed. With

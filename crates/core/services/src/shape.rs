@@ -73,6 +73,7 @@ pub(crate) fn beside_instances<'a>(
         .map(|(_, size)| Milli::from_units(size.into()));
     Shape {
         needs: Requirements::new(task, occupied_hosts.into_iter(), region),
+        needs_after_kills: None,
         ports: app.ports().iter().map(|port| port.host).collect(),
         volumes: app.has_persistent_volumes().then(|| VolumeNeeds {
             size: sizes.sum(),

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::Demand;
 use crate::shape::idle_volume;
-use crate::{Catalog, Service, shape};
+use crate::{Catalog, Instance, Service, shape};
 
 impl Demand {
     /// The shape of an instance that can be launched now.
@@ -22,10 +22,7 @@ impl Demand {
         region: Option<&'a str>,
     ) -> Shape<'a> {
         // Constraints count the existing instances, except the predecessor that the new one replaces.
-        let stays = |instance: &crate::Instance| match &self.predecessor {
-            Some(predecessor) => predecessor.key != instance.task.key,
-            None => true,
-        };
+        let stays = |instance: &Instance| !self.is_predecessor(instance);
         let mut shape =
             shape::beside_instances(catalog, &self.definition, self.default_roles, region, stays);
         // An app with `everyAgent` runs one instance per agent. Its slots are the agents that still need theirs.
@@ -41,13 +38,31 @@ impl Demand {
         shape
     }
 
-    /// Like `launch_shape`, but for planning ahead: the volumes of instances that are still stopping count as idle.
+    fn is_predecessor(&self, instance: &Instance) -> bool {
+        let predecessor = self.predecessor.as_ref();
+        predecessor.is_some_and(|task| task.key == instance.task.key)
+    }
+
+    /// Like `launch_shape`, but for planning ahead: the volumes of instances that are still stopping count as idle, and
+    /// the shape also has the constraints as they are once those instances have ended.
     pub(crate) fn shape<'a>(&'a self, catalog: &'a Catalog, region: Option<&'a str>) -> Shape<'a> {
         let mut shape = self.launch_shape(catalog, region);
         if let Some(volumes) = &mut shape.volumes {
             volumes
                 .idle
                 .extend(self.returning_volumes.iter().map(|it| idle_volume(it)));
+        }
+        if !self.vacancies.is_empty() && !self.definition.app.constraints.is_empty() {
+            let stays =
+                |instance: &Instance| instance.is_active() && !self.is_predecessor(instance);
+            let after_kills = shape::beside_instances(
+                catalog,
+                &self.definition,
+                self.default_roles,
+                region,
+                stays,
+            );
+            shape.needs_after_kills = Some(Box::new(after_kills.needs));
         }
         shape
     }

@@ -50,6 +50,12 @@ impl<'a> Pass<'_, 'a> {
         let Some(request) = lane.placement_request(role) else {
             return;
         };
+        // With `hostname:UNIQUE`, an instance that is being killed would otherwise keep its successor out of its room.
+        let shape = request.shape.after_kills();
+        let request = PlacementRequest {
+            shape: &shape,
+            ..request
+        };
         let n_max = restart.n_lacking.min(bounds::CLAIM_AGENTS_MAX);
         let claimed_tasks = self.split_into_tasks(stored_room, request, n_max);
 
