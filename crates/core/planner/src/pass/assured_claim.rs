@@ -43,6 +43,9 @@ impl<'a> Pass<'_, 'a> {
         if !self.may_claim && !replaces_instance {
             return None;
         }
+        if roles.iter().any(|role| self.awaits_service_engine(role)) {
+            return None;
+        }
         let rules = RoomRules {
             offers: AvoidedOffers::NotRescindable,
             ..self.room_rules(lane_index)

@@ -24,15 +24,17 @@ impl Decisions<'_> {
         mut offered: OfferedClaims,
     ) -> Vec<ClaimChange> {
         let state = cluster.state;
-        // Runs must not get the resources that are kept for restarting app instances. Otherwise a run whose preempted
-        // tasks are still ending would take those resources, and the app would have to wait for those tasks instead.
-        let kept_for_restarts = self.kept_rooms.values().flat_map(|room| &room.parts);
-        // The same holds for the resources of app instances that ended so recently that the service engine has not seen
-        // their end, and so has not requested their restart yet.
-        let freed_by_recent_ends = &self.unseen_ends;
-        for (node_index, resources) in kept_for_restarts.chain(freed_by_recent_ends) {
-            let agent = cluster.nodes[*node_index].agent.id.clone();
-            *offered.by_agent.entry(agent).or_default() += resources;
+        // Runs must get neither the resources nor the quota that are kept for restarting app instances. Otherwise a run
+        // whose preempted tasks are still ending would take them, and the app would have to wait for those tasks instead.
+        for room in self.kept_rooms.values() {
+            for (node_index, resources) in &room.parts {
+                offered.add_part(room.role, &cluster.nodes[*node_index].agent.id, resources);
+            }
+        }
+        // The same holds for app instances that ended so recently that the service engine has not seen their end, and
+        // so has not requested their restart yet.
+        for task in &self.unseen_ends {
+            offered.add_part(&task.role, &task.agent, &task.resources);
         }
         let mut changes = Vec::new();
         for request in unoffered {
@@ -69,12 +71,16 @@ pub(super) struct OfferedClaims {
 
 impl OfferedClaims {
     pub(super) fn add(&mut self, role: &str, parts: &BTreeMap<AgentId, Resources>) {
-        let pool = PoolName::from_role(role).as_str();
         for (agent, resources) in parts {
-            *self.by_agent.entry(agent.clone()).or_default() += resources;
-            let sum = self.by_pool.entry(pool.to_owned()).or_default();
-            sum.add_all(&quota_amounts(resources));
+            self.add_part(role, agent, resources);
         }
+    }
+
+    fn add_part(&mut self, role: &str, agent: &AgentId, resources: &Resources) {
+        *self.by_agent.entry(agent.clone()).or_default() += resources;
+        let pool = PoolName::from_role(role).as_str();
+        let sum = self.by_pool.entry(pool.to_owned()).or_default();
+        sum.add_all(&quota_amounts(resources));
     }
 
     /// A claim does not fit while the tasks that were preempted for it are still ending.

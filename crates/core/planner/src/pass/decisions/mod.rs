@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_resources::{Milli, Resources};
 use regency_state::bounds;
-use regency_state::model::Claim;
+use regency_state::model::{Claim, Task};
 use regency_types::AgentId;
 
 pub(super) use self::owned_room::OwnedRoom;
@@ -77,9 +77,9 @@ pub(super) struct Decisions<'a> {
     untouched_claims: BTreeSet<&'a str>,
     /// Whether a claim of an app stays only until its offers are answered.
     has_offered_claims: bool,
-    /// The room of instances that ended so recently that their apps have not requested replacements yet. It is withheld
+    /// The instances that ended so recently that their apps have not requested replacements yet. Their room is withheld
     /// briefly, because other work would otherwise take it first.
-    pub(super) unseen_ends: RoomByNode,
+    pub(super) unseen_ends: Vec<&'a Task>,
 
     // Waits for outstanding offers.
     /// The agents on which an owner waits for other frameworks to give their offers back.

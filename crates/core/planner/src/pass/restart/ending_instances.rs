@@ -15,7 +15,7 @@ use regency_state::State;
 use regency_state::model::Task;
 
 use super::UNSEEN_END_MAX;
-use crate::cluster::QuotaConsumer;
+use crate::cluster::{PoolName, QuotaConsumer};
 use crate::pass::Pass;
 use crate::pass::memory::continue_timer;
 
@@ -63,6 +63,15 @@ impl<'a> Pass<'_, 'a> {
             .count_killed_instances_as_ending(agents, may_count_as_free);
     }
 
+    /// Whether the pool of `role` must postpone assured claims and preemption, because the service engine has not seen
+    /// the end of one of its instances. Otherwise the app could preempt jobs although its own room is only withheld, or
+    /// a claim could take the quota of the successor. A series of ends postpones them by [`UNSEEN_END_MAX`] in all.
+    pub(crate) fn awaits_service_engine(&self, role: &str) -> bool {
+        let pool = PoolName::from_role(role);
+        let since = self.memory.timers.pools_with_unseen_ends.get(pool.as_str());
+        since.is_some_and(|since| self.now.since(*since) < UNSEEN_END_MAX)
+    }
+
     /// Withholds the room of an instance whose end the service engine has not seen yet, for at most
     /// [`UNSEEN_END_MAX`].
     pub(super) fn withhold_unseen_end(&mut self, task: &'a Task) {
@@ -76,12 +85,18 @@ impl<'a> Pass<'_, 'a> {
             self.now,
         );
         if unseen_for < UNSEEN_END_MAX {
-            // Keep the room from the apps and runs that this pass places.
             let consumer = QuotaConsumer::app(&task.role);
+            continue_timer(
+                &self.previous_timers.pools_with_unseen_ends,
+                &mut self.memory.timers.pools_with_unseen_ends,
+                &consumer.pool.to_string(),
+                self.now,
+            );
+            // Keep the room from the apps and runs that this pass places.
             self.cluster
                 .set_aside(consumer, node_index, &task.resources);
-            // Keep it from being offered to a run that already has a claim on this agent.
-            *self.decisions.unseen_ends.entry(node_index).or_default() += &task.resources;
+            // Keep it from being offered to a run that already has a claim.
+            self.decisions.unseen_ends.push(task);
             // Keep the allocator from offering it to other frameworks.
             self.allocator
                 .withhold_from_offers(&task.role, &task.agent, &task.resources);

@@ -241,6 +241,24 @@ mod tests {
     }
 
     #[test]
+    fn an_app_does_not_preempt_while_its_own_room_is_withheld() {
+        let mut site = Site::new(&["cpus:2"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::app("web", 1, 1).in_role("p"));
+        site.want(Work::run("batch", 1, 1).in_role("p").preemptible());
+        site.settle();
+        site.wait(60);
+        site.state_seen_by_engine = Some(site.state.clone());
+        site.end("web");
+        site.work_mut("web").count = 1;
+        site.settle();
+        site.state_seen_by_engine = None;
+        site.settle();
+        assert_eq!(site.running(), json!({"batch": 1, "web": 1}));
+        assert_eq!(site.n_killed, 0);
+    }
+
+    #[test]
     fn an_instance_is_stopped_only_if_its_successor_has_room() {
         for (cpus, may_stop) in [(1, true), (2, false)] {
             let mut site = contested();
