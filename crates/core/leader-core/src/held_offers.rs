@@ -13,17 +13,26 @@ use regency_workload::framework::is_builtin_id;
 
 /// How long the agent is withheld from the framework whose offer expired: the default duration of a decline filter.
 const EXCLUSION_DURATION: DurationMs = DurationMs::from_secs(5);
+/// The longest time for which the agent stays withheld while the built-in frameworks wait for it. A gang needs several
+/// agents at once, and would never get them if each were offered again before the offer of the next expires.
+const EXCLUSION_DURATION_MAX: DurationMs = DurationMs::from_secs(120);
 /// Least time between two expiries of an agent's offers for the same waiting framework, which may be unable to use that
 /// agent.
 const EXPIRY_COOLDOWN: DurationMs = DurationMs::from_secs(120);
 
 type Deadlines = BTreeMap<(FrameworkId, AgentId), ClusterTime>;
 
+/// The time in which an agent is withheld from a framework whose offer of it expired.
+#[derive(Debug)]
+struct Exclusion {
+    since: ClusterTime,
+    until: ClusterTime,
+}
+
 /// Recent offer expiries: the frameworks that held the offers, and those that were waiting.
 #[derive(Debug, Default)]
 pub struct HeldOffers {
-    /// Until when an agent is withheld from a framework whose offer expired.
-    exclusions: Deadlines,
+    exclusions: BTreeMap<(FrameworkId, AgentId), Exclusion>,
     /// Until when a waiting framework causes no further expiry on an agent.
     cooldowns: Deadlines,
 }
@@ -39,9 +48,8 @@ impl HeldOffers {
         now: ClusterTime,
         wanted_by_built_ins: &BTreeSet<AgentId>,
     ) -> Vec<&'s Offer> {
-        for entries in [&mut self.exclusions, &mut self.cooldowns] {
-            entries.retain(|_, until| *until > now);
-        }
+        self.update_exclusions(now, wanted_by_built_ins);
+        self.cooldowns.retain(|_, until| *until > now);
         let is_due = |offer: &&Offer| offer.deadline.is_some_and(|deadline| deadline <= now);
         let mut due = state.offers().map(AsRef::as_ref).filter(is_due).peekable();
         if due.peek().is_none() {
@@ -71,11 +79,26 @@ impl HeldOffers {
                 );
             }
             let key = (offer.framework.clone(), offer.agent.clone());
-            self.exclusions.insert(key, now + EXCLUSION_DURATION);
+            let exclusion = Exclusion {
+                since: now,
+                until: now + EXCLUSION_DURATION,
+            };
+            self.exclusions.insert(key, exclusion);
             overdue.push(offer);
         }
         self.cooldowns.append(&mut new_cooldowns);
         overdue
+    }
+
+    /// Extends the exclusions of the agents that are still wanted, and drops those that have ended.
+    fn update_exclusions(&mut self, now: ClusterTime, wanted_by_built_ins: &BTreeSet<AgentId>) {
+        self.exclusions.retain(|(_, agent), exclusion| {
+            if wanted_by_built_ins.contains(agent) {
+                let latest_end = exclusion.since + EXCLUSION_DURATION_MAX;
+                exclusion.until = latest_end.min(now + EXCLUSION_DURATION);
+            }
+            exclusion.until > now
+        });
     }
 
     /// Whether a due offer expires for the sake of this waiting framework.
@@ -88,7 +111,8 @@ impl HeldOffers {
 
     /// Excludes each agent from the framework whose offer of it has just expired.
     pub fn exclude(&self, view: &mut ClusterView, now: ClusterTime) {
-        for ((framework, agent), _) in self.exclusions.iter().filter(|(_, until)| **until > now) {
+        let exclusions = self.exclusions.iter();
+        for ((framework, agent), _) in exclusions.filter(|(_, exclusion)| exclusion.until > now) {
             let Some(holder) = view
                 .frameworks
                 .iter_mut()
