@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_planner::{
     Cluster, LeaderKnowledge, Node, NodeKind, Obstacle, Owner, PendingTasks, Trial,
 };
-use regency_state::model::Agent;
 use regency_types::AgentId;
 use regency_workload::every_agent;
 use regency_workload::framework::SERVICES;
@@ -163,25 +162,19 @@ impl<'a> GroupSizer<'a, '_> {
         let used = trial.nodes().iter().filter(|node| node.n_placed > 0);
         let mut kept: BTreeSet<AgentId> = used.map(|node| node.agent.id.clone()).collect();
 
-        // Second, keep every agent of a stuck claim that also runs app instances. Otherwise both the instances and the
-        // claim would have to move to another agent, where the claim would take the room that the instances need.
+        // Second, keep every agent of a stuck claim that is not empty. Otherwise this claim, or one that it has held off,
+        // would take room on another agent, which the moving instances or the waiting work need.
         let state = self.inputs.state;
         let stuck_claims = stuck_claim_owners
             .iter()
             .filter_map(|owner| state.claim(owner));
         for id in stuck_claims.flat_map(|claim| claim.parts.keys()) {
             if let Some(agent) = state.agent(id)
-                && has_movable_instances(agent)
+                && every_agent::has_ordinary_tasks(agent)
             {
                 kept.insert(id.clone());
             }
         }
         kept
     }
-}
-
-/// Instances of apps that run on every agent do not move, and so do not count.
-fn has_movable_instances(agent: &Agent) -> bool {
-    let mut tasks = agent.tasks.iter();
-    tasks.any(|key| SERVICES.has_id(key.framework.as_str()) && !every_agent::is_instance(key))
 }
