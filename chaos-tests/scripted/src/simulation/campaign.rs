@@ -312,34 +312,46 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_with_instances_and_a_waiting_claim_is_not_evacuated_for_ever() {
-        assert_eq!(
-            Campaign::run(Profile::Mixed, 49_296..49_297).failures(0),
-            [""; 0]
-        );
+    fn an_agent_with_tasks_and_a_waiting_claim_is_not_evacuated_for_ever() {
+        assert_seeds_hold(Profile::Mixed, &[49_296]);
+        assert_seeds_hold(Profile::Contention, &[9_916]);
     }
 
     #[test]
     fn a_withdrawal_outlasts_an_inspection_and_ends_the_use_of_a_volume() {
-        for seed in [1_473, 1_738] {
-            assert_eq!(
-                Campaign::run(Profile::Discovery, seed..seed + 1).failures(0),
-                [""; 0]
-            );
-        }
+        assert_seeds_hold(Profile::Discovery, &[1_473, 1_738]);
     }
 
     #[test]
     fn the_rules_hold_in_rare_histories_of_applications() {
-        for seed in [
-            350, 514, 5_568, 6_850, 7_991, 9_988, 16_693, 17_944, 29_234, 33_928, 35_125, 45_245,
-            54_233, 68_673, 74_145, 88_771,
-        ] {
-            assert_eq!(
-                Campaign::run(Profile::Applications, seed..seed + 1).failures(0),
-                [""; 0]
-            );
+        assert_seeds_hold(
+            Profile::Applications,
+            &[
+                350, 514, 5_568, 6_850, 7_991, 9_988, 16_693, 17_944, 29_234, 33_928, 35_125,
+                45_245, 54_233, 68_673, 74_145, 88_771,
+            ],
+        );
+    }
+
+    fn assert_seeds_hold(profile: Profile, seeds: &[u64]) {
+        for seed in seeds {
+            assert_eq!(Campaign::run(profile, *seed..seed + 1).failures(0), [""; 0]);
         }
+    }
+
+    #[test]
+    fn a_killed_instance_with_a_unique_constraint_keeps_its_room() {
+        assert_seeds_hold(Profile::Contention, &[2_711]);
+    }
+
+    #[test]
+    fn no_claim_takes_the_room_or_the_quota_of_a_successor() {
+        assert_seeds_hold(Profile::Contention, &[4_953, 4_965, 8_791]);
+    }
+
+    #[test]
+    fn a_gang_gets_agents_whose_offers_expire_at_different_times() {
+        assert_seeds_hold(Profile::Contention, &[2_869]);
     }
 
     #[test]
