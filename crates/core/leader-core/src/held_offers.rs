@@ -8,14 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_allocator::ClusterView;
 use regency_state::State;
 use regency_state::model::{Framework, Offer};
-use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
+use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId, OfferId};
 use regency_workload::framework::is_builtin_id;
 
 /// How long the agent is withheld from the framework whose offer expired: the default duration of a decline filter.
 const EXCLUSION_DURATION: DurationMs = DurationMs::from_secs(5);
-/// The longest time for which the agent stays withheld while the built-in frameworks wait for it. A gang needs several
-/// agents at once, and would never get them if each were offered again before the offer of the next expires.
-const EXCLUSION_DURATION_MAX: DurationMs = DurationMs::from_secs(120);
 /// Least time between two expiries of an agent's offers for the same waiting framework, which may be unable to use that
 /// agent.
 const EXPIRY_COOLDOWN: DurationMs = DurationMs::from_secs(120);
@@ -25,7 +22,8 @@ type Deadlines = BTreeMap<(FrameworkId, AgentId), ClusterTime>;
 /// The time in which an agent is withheld from a framework whose offer of it expired.
 #[derive(Debug)]
 struct Exclusion {
-    since: ClusterTime,
+    /// The first offer that is made after the expiry.
+    next_offer: OfferId,
     until: ClusterTime,
 }
 
@@ -48,7 +46,7 @@ impl HeldOffers {
         now: ClusterTime,
         wanted_by_built_ins: &BTreeSet<AgentId>,
     ) -> Vec<&'s Offer> {
-        self.update_exclusions(now, wanted_by_built_ins);
+        self.update_exclusions(state, now, wanted_by_built_ins);
         self.cooldowns.retain(|_, until| *until > now);
         let is_due = |offer: &&Offer| offer.deadline.is_some_and(|deadline| deadline <= now);
         let mut due = state.offers().map(AsRef::as_ref).filter(is_due).peekable();
@@ -80,7 +78,7 @@ impl HeldOffers {
             }
             let key = (offer.framework.clone(), offer.agent.clone());
             let exclusion = Exclusion {
-                since: now,
+                next_offer: OfferId(state.counters().offer),
                 until: now + EXCLUSION_DURATION,
             };
             self.exclusions.insert(key, exclusion);
@@ -90,12 +88,28 @@ impl HeldOffers {
         overdue
     }
 
-    /// Extends the exclusions of the agents that are still wanted, and drops those that have ended.
-    fn update_exclusions(&mut self, now: ClusterTime, wanted_by_built_ins: &BTreeSet<AgentId>) {
+    /// Drops the exclusions that have ended. That of a wanted agent lasts until the older offers of all wanted agents
+    /// have ended too, which takes one offer timeout at most. A gang needs several agents at once, and would never get
+    /// them if each were offered again before the offer of the next expires.
+    fn update_exclusions(
+        &mut self,
+        state: &State,
+        now: ClusterTime,
+        wanted_by_built_ins: &BTreeSet<AgentId>,
+    ) {
+        let oldest_wanted_offer = wanted_by_built_ins
+            .iter()
+            .filter_map(|agent| state.agent(agent))
+            .flat_map(|agent| &agent.offers)
+            .filter_map(|offer| state.offer(*offer))
+            .filter(|offer| offer.deadline.is_some())
+            .map(|offer| offer.id)
+            .min();
         self.exclusions.retain(|(_, agent), exclusion| {
-            if wanted_by_built_ins.contains(agent) {
-                let latest_end = exclusion.since + EXCLUSION_DURATION_MAX;
-                exclusion.until = latest_end.min(now + EXCLUSION_DURATION);
+            let awaits_older_offer =
+                oldest_wanted_offer.is_some_and(|offer| offer < exclusion.next_offer);
+            if awaits_older_offer && wanted_by_built_ins.contains(agent) {
+                exclusion.until = now + EXCLUSION_DURATION;
             }
             exclusion.until > now
         });

@@ -71,7 +71,7 @@ pub(super) fn describe_obstacle(
         Rule::Excluded if framework.spec.offer_constraints.is_empty() => NoOfferReason::new(
             "held_offers_too_long",
             format!("it held offers of {agent} while others waited, who are asked first now"),
-            "It is asked again within seconds. Its scheduler should answer offers faster.",
+            "It is asked again within about one offer timeout. Its scheduler should answer offers faster.",
         ),
         Rule::Excluded => NoOfferReason::new(
             "offer_constraints",
