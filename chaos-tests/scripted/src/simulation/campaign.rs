@@ -355,6 +355,11 @@ mod tests {
     }
 
     #[test]
+    fn a_pool_that_preempts_its_own_tasks_keeps_its_guarantee() {
+        assert_seeds_hold(Profile::Guarantees, &[451]);
+    }
+
+    #[test]
     fn threads_run_each_seed_once() {
         let profile = Profile::Mixed;
         let n_threads = NonZeroUsize::new(3).expect("it is not zero");

@@ -75,7 +75,7 @@ impl RemainingQuota {
                 .map(|(name, guarantee)| remaining(name, guarantee))
                 .collect(),
             surplus: match rules.quota {
-                EnforcedQuotas::All => surplus(cluster, pool, rules),
+                EnforcedQuotas::All => lasting_surplus(cluster, pool, rules),
                 EnforcedQuotas::Limits | EnforcedQuotas::None => Bounds::new(),
             },
             within_own_guarantee_of: rules.within_own_guarantee_of.map(<[String]>::to_vec),
@@ -171,6 +171,24 @@ fn usage_at(account: &PoolAccount, horizon: Horizon) -> Quantities {
         Horizon::Soon => used,
         Horizon::AfterJobs => used.less(&account.used_by_runs),
     }
+}
+
+/// Like [`surplus`], but a launch must also leave enough for the time when pending kills have taken effect. A pool may
+/// meet its guarantee now only with tasks that are being killed, and whose room is claimed already.
+fn lasting_surplus(cluster: &Cluster<'_>, pool: PoolName<'_>, rules: RoomRules<'_>) -> Bounds {
+    let mut bounds = surplus(cluster, pool, rules);
+    let mut accounts = cluster.accounts.values();
+    if rules.horizon == Horizon::Now && accounts.any(|account| !account.ending.is_empty()) {
+        let after_kills = RoomRules {
+            horizon: Horizon::Soon,
+            ..rules
+        };
+        for (name, later_amount) in surplus(cluster, pool, after_kills) {
+            let amount = bounds.entry(name).or_insert(later_amount);
+            *amount = later_amount.min(*amount);
+        }
+    }
+    bounds
 }
 
 /// The free amounts beyond the unused guarantees of the other pools.
