@@ -303,16 +303,21 @@ impl Federation {
                     self.give_up(home, run);
                 }
             }
-            if self
-                .worlds
-                .iter()
-                .all(|it| it.masters.jobs.counts().unfinished == [0; 4])
-            {
-                break;
+            if self.have_all_runs_ended() {
+                self.tick(TICK_SECONDS);
+                // A late request may have started a run in that tick, which needs time to end.
+                if self.have_all_runs_ended() {
+                    break;
+                }
             }
         }
-        self.tick(TICK_SECONDS);
         self.check_ends();
+    }
+
+    fn have_all_runs_ended(&self) -> bool {
+        self.worlds
+            .iter()
+            .all(|world| world.masters.jobs.counts().unfinished == [0; 4])
     }
 }
 
