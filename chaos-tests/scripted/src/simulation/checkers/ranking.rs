@@ -136,12 +136,6 @@ impl RankingChecker {
         };
         world.count("W4: lower-ranked work starts while other work waits");
         let mut alternative = after.without(has_passed);
-        // Until an attempt runs, its preemption can repay no loan. The demand may have had its turn before that.
-        for task in alternative.tasks.iter_mut().filter(|task| is_new(task)) {
-            if let Workload::Job(job) = &mut task.workload {
-                job.is_preemptible = false;
-            }
-        }
         let has_ended = |owner: &String| after.claims.iter().all(|it| it.owner != *owner);
         let ended_claims = before.claims.iter().filter(|it| has_ended(&it.owner));
         alternative.claims.extend(ended_claims.cloned());

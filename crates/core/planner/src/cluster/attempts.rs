@@ -157,13 +157,20 @@ impl<'a> Cluster<'a> {
             return;
         };
         if run.is_preemptible {
-            let account = self.account_mut(pool);
-            account.preemptible.add_all(&quota_amounts(&task.resources));
+            self.count_as_preemptible(pool, &task.resources);
         }
         if let Some(timeout) = run.timeout {
             let timeouts = self.attempts.timeouts.entry(node_index).or_default();
             timeouts.push((task.launched + timeout, &task.resources));
         }
+    }
+
+    /// Counts a task of a preemptible run as one that a lender could take back. A planned task counts too. Otherwise its
+    /// loan would count twice, and work that may not borrow would lose its turn to later work that may.
+    pub(crate) fn count_as_preemptible(&mut self, pool: PoolName<'a>, resources: &Resources) {
+        self.account_mut(pool)
+            .preemptible
+            .add_all(&quota_amounts(resources));
     }
 
     /// Frees the room of victims in the model. Repeating it is harmless.

@@ -43,7 +43,7 @@ impl<'a> Pass<'_, 'a> {
         if !self.may_claim && !replaces_instance {
             return None;
         }
-        if roles.iter().any(|role| self.awaits_service_engine(role)) {
+        if self.awaits_service_engine() {
             return None;
         }
         let rules = RoomRules {
@@ -106,6 +106,11 @@ impl<'a> Pass<'_, 'a> {
         // Other apps and runs are kept out of the whole room. Otherwise pools of lower precedence could take the room
         // of the deferred tasks.
         self.cluster.set_aside_all(consumer, &whole_room);
+        if demand.may_borrow_guarantees {
+            for resources in whole_room.values() {
+                self.cluster.count_as_preemptible(consumer.pool, resources);
+            }
+        }
         // An earlier claim, with which the same app or run waited for tasks of jobs to end, is no longer needed.
         self.cluster
             .release_waiting_claim_of(&demand.owner, &whole_room);

@@ -139,6 +139,10 @@ impl<'a> Pass<'_, 'a> {
         lane.add_task_to_shapes(&self.cluster, node_index, resources);
         if let Some(demand) = &mut lane.current_demand {
             demand.count -= 1;
+            if demand.may_borrow_guarantees {
+                self.cluster
+                    .count_as_preemptible(PoolName::from_role(role), resources);
+            }
         }
         self.add_to_fair_shares(lane_index, role, node_index, resources);
     }

@@ -57,8 +57,8 @@ pub(crate) struct Timers {
     /// For each ended instance, since when the service engine, which runs the apps, has been unaware of its end. Its
     /// room is withheld briefly, so that the engine can still request it for a replacement.
     pub(super) unseen_ends: BTreeMap<TaskKey, ClusterTime>,
-    /// For each pool, since when the room of any such instance has been withheld.
-    pub(super) pools_with_unseen_ends: BTreeMap<String, ClusterTime>,
+    /// Since when the room of any such instance has been withheld.
+    pub(super) any_unseen_end: Option<ClusterTime>,
 }
 
 /// Carries a timer over from the previous pass, or starts it. Returns for how long it has run.

@@ -201,6 +201,17 @@ mod tests {
     }
 
     #[test]
+    fn a_planned_loan_does_not_let_a_borrower_pass_earlier_work() {
+        let mut site = Site::new(&["cpus:4"]);
+        site.set_pool(Pool::new("ml").guarantee("cpus:2").lending());
+        site.want(Work::run("first", 2, 1).in_role("batch").preemptible());
+        site.want(Work::run("second", 2, 1).in_role("batch"));
+        site.want(Work::run("third", 2, 1).in_role("batch").preemptible());
+        site.settle();
+        assert_eq!(site.running(), json!({"first": 1, "second": 1}));
+    }
+
+    #[test]
     fn lent_gpus_return_from_a_pool_within_its_guarantee_of_cpus() {
         let mut site = Site::new(&["cpus:8;gpus:2"]);
         site.set_pool(Pool::new("ml").guarantee("cpus:2;gpus:2").lending());

@@ -26,10 +26,17 @@ impl Decisions<'_> {
         let state = cluster.state;
         // Runs must get neither the resources nor the quota that are kept for restarting app instances. Otherwise a run
         // whose preempted tasks are still ending would take them, and the app would have to wait for those tasks instead.
-        for room in self.kept_rooms.values() {
+        for (owner, room) in &self.kept_rooms {
+            let mut kept_quota = Quantities::new();
             for (node_index, resources) in &room.parts {
-                offered.add_part(room.role, &cluster.nodes[*node_index].agent.id, resources);
+                offered.add_to_agent(&cluster.nodes[*node_index].agent.id, resources);
+                kept_quota.add_all(&quota_amounts(resources));
             }
+            // The use of the pool already includes the instances that are still ending.
+            if let Some(ending_quota) = self.quota_of_ending_instances.get(owner) {
+                kept_quota = kept_quota.less(ending_quota);
+            }
+            offered.add_to_pool(room.role, &kept_quota);
         }
         // The same holds for app instances that ended so recently that the service engine has not seen their end, and
         // so has not requested their restart yet.
@@ -77,10 +84,20 @@ impl OfferedClaims {
     }
 
     fn add_part(&mut self, role: &str, agent: &AgentId, resources: &Resources) {
+        self.add_to_agent(agent, resources);
+        self.add_to_pool(role, &quota_amounts(resources));
+    }
+
+    fn add_to_agent(&mut self, agent: &AgentId, resources: &Resources) {
         *self.by_agent.entry(agent.clone()).or_default() += resources;
+    }
+
+    fn add_to_pool(&mut self, role: &str, amounts: &Quantities) {
         let pool = PoolName::from_role(role).as_str();
-        let sum = self.by_pool.entry(pool.to_owned()).or_default();
-        sum.add_all(&quota_amounts(resources));
+        self.by_pool
+            .entry(pool.to_owned())
+            .or_default()
+            .add_all(amounts);
     }
 
     /// A claim does not fit while the tasks that were preempted for it are still ending.

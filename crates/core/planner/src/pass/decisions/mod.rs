@@ -17,7 +17,7 @@ mod plan;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_resources::{Milli, Resources};
+use regency_resources::{Milli, Quantities, Resources};
 use regency_state::bounds;
 use regency_state::model::{Claim, Task};
 use regency_types::AgentId;
@@ -68,6 +68,8 @@ pub(super) struct Decisions<'a> {
     // Claims and other reserved room.
     /// The room that stays claimed for each app.
     kept_rooms: BTreeMap<Owner, OwnedRoom<'a>>,
+    /// For each app with kept room, the quota that its instances still use while they are being killed.
+    pub(super) quota_of_ending_instances: BTreeMap<Owner, Quantities>,
     new_run_claims: Vec<NewRunClaim<'a>>,
     /// The stored assured claims of runs that stay.
     retained_run_claims: Vec<&'a Claim>,

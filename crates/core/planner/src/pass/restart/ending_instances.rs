@@ -15,7 +15,7 @@ use regency_state::State;
 use regency_state::model::Task;
 
 use super::UNSEEN_END_MAX;
-use crate::cluster::{PoolName, QuotaConsumer};
+use crate::cluster::QuotaConsumer;
 use crate::pass::Pass;
 use crate::pass::memory::continue_timer;
 
@@ -63,13 +63,12 @@ impl<'a> Pass<'_, 'a> {
             .count_killed_instances_as_ending(agents, may_count_as_free);
     }
 
-    /// Whether the pool of `role` must postpone assured claims and preemption, because the service engine has not seen
-    /// the end of one of its instances. Otherwise the app could preempt jobs although its own room is only withheld, or
-    /// a claim could take the quota of the successor. A series of ends postpones them by [`UNSEEN_END_MAX`] in all.
-    pub(crate) fn awaits_service_engine(&self, role: &str) -> bool {
-        let pool = PoolName::from_role(role);
-        let since = self.memory.timers.pools_with_unseen_ends.get(pool.as_str());
-        since.is_some_and(|since| self.now.since(*since) < UNSEEN_END_MAX)
+    /// Whether new assured claims and preemption are postponed, because the service engine has not seen the end of an
+    /// instance. Otherwise its app could preempt jobs although its own room is only withheld, or a claim could take the
+    /// quota of the successor. All pools wait, which keeps their order, and for [`UNSEEN_END_MAX`] at most.
+    pub(crate) fn awaits_service_engine(&self) -> bool {
+        let since = self.memory.timers.any_unseen_end;
+        since.is_some_and(|since| self.now.since(since) < UNSEEN_END_MAX)
     }
 
     /// Withholds the room of an instance whose end the service engine has not seen yet, for at most
@@ -85,14 +84,10 @@ impl<'a> Pass<'_, 'a> {
             self.now,
         );
         if unseen_for < UNSEEN_END_MAX {
-            let consumer = QuotaConsumer::app(&task.role);
-            continue_timer(
-                &self.previous_timers.pools_with_unseen_ends,
-                &mut self.memory.timers.pools_with_unseen_ends,
-                &consumer.pool.to_string(),
-                self.now,
-            );
+            let since = self.previous_timers.any_unseen_end.unwrap_or(self.now);
+            self.memory.timers.any_unseen_end = Some(since);
             // Keep the room from the apps and runs that this pass places.
+            let consumer = QuotaConsumer::app(&task.role);
             self.cluster
                 .set_aside(consumer, node_index, &task.resources);
             // Keep it from being offered to a run that already has a claim.

@@ -12,12 +12,13 @@
 //! The app's *demand* lists the vacated tasks and says how many instances are lacking. The result is written to the
 //! app's *lane*, which is its entry in the queue of the pass.
 
-use regency_state::bounds;
+use regency_resources::Quantities;
 use regency_state::model::Task;
+use regency_state::{bounds, quota_amounts};
 use regency_types::DurationMs;
 
 use super::entitlement::charged_sum;
-use crate::cluster::{RoomByNode, sum_by_node};
+use crate::cluster::{PoolName, RoomByNode, sum_by_node};
 use crate::pass::Pass;
 use crate::pass::queue::LaneIndex;
 use crate::placement::{Placement, PlacementRequest};
@@ -88,10 +89,28 @@ impl<'a> Pass<'_, 'a> {
         };
         if let Some(kept_room) = placement {
             self.decisions.count_kept_room(kept_room.len());
+            let ending_quota = self.quota_still_used(&restart.vacated, consumer.pool);
+            self.decisions
+                .quota_of_ending_instances
+                .insert(demand.owner.clone(), ending_quota);
             self.cluster
                 .set_aside_all(consumer, &sum_by_node(&kept_room));
             self.queue.lanes[lane_index].kept_room = kept_room;
         }
+    }
+
+    /// The sum of the `vacated` tasks that have not ended yet, and so still count against the quota of `pool`.
+    fn quota_still_used(&self, vacated: &[&Task], pool: PoolName<'_>) -> Quantities {
+        let mut sum = Quantities::new();
+        for task in vacated
+            .iter()
+            .filter_map(|task| self.cluster.state.task(&task.key))
+        {
+            if task.is_charged() && PoolName::from_role(&task.role) == pool {
+                sum.add_all(&quota_amounts(&task.resources));
+            }
+        }
+        sum
     }
 
     fn n_on_usable_nodes(&self, tasks: &[&Task]) -> usize {
