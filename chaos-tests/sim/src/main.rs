@@ -10,6 +10,7 @@
 
 #![allow(
     clippy::print_stdout,
+    clippy::print_stderr,
     reason = "it is a program for people at a terminal"
 )]
 
@@ -32,6 +33,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use regency_mutants::Mutant;
 use regency_raft_store::simulation::IgnoredSyncs;
+use regency_testkit::Progress;
 
 use crate::coverage::Coverage;
 use crate::run::Outcome;
@@ -134,7 +136,12 @@ struct Report {
 
 fn campaign(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
     let begun = Instant::now();
-    let report = run_seeds(flags, options, begun);
+    let progress = Progress::new(flags.seeds, "seeds", begun);
+    let report = run_seeds(flags, options, begun, || {
+        if let Some(line) = progress.advance(Instant::now()) {
+            eprintln!("{line}");
+        }
+    });
     if let Some(trouble) = report.trouble {
         return Err(trouble);
     }
@@ -172,7 +179,13 @@ fn campaign(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::FAILURE)
 }
 
-fn run_seeds(flags: &Flags, options: Options, begun: Instant) -> Report {
+/// Runs the seeds of the flags until one violates an invariant. Calls `on_seed_end` after each.
+fn run_seeds(
+    flags: &Flags,
+    options: Options,
+    begun: Instant,
+    on_seed_end: impl Fn() + Sync,
+) -> Report {
     let time_max = flags.seconds_max.map_or(Duration::MAX, Duration::from_secs);
     let next = AtomicU64::new(flags.from);
     let end = flags.from.saturating_add(flags.seeds);
@@ -184,6 +197,7 @@ fn run_seeds(flags: &Flags, options: Options, begun: Instant) -> Report {
                 return;
             }
             let outcome = run::in_child_process(seed, &flags.without, options);
+            on_seed_end();
             let mut report = report.lock().unwrap_or_else(|e| e.into_inner());
             let outcome = match outcome {
                 Ok(outcome) => outcome,

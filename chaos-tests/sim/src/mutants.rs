@@ -40,7 +40,7 @@ pub(crate) fn hunt(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> 
             ..options
         };
         let begun = Instant::now();
-        let report = run_seeds(flags, options, begun);
+        let report = run_seeds(flags, options, begun, || {});
         if let Some(trouble) = report.trouble {
             return Err(trouble);
         }

@@ -2,16 +2,18 @@
 
 #![allow(
     clippy::print_stdout,
+    clippy::print_stderr,
     reason = "it is a program for people at a terminal"
 )]
 
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use regency_chaos_tests::model::campaign::{self, Plan};
-use regency_chaos_tests::model::{history, mutants, trace_of};
+use regency_chaos_tests::model::{history, mutants, run_seed, trace_of};
 use regency_mutants::{IN_THE_PRODUCT, Mutant, Suite};
+use regency_testkit::Progress;
 
 /// Runs random histories of failures through the replicated state, the allocator, the leader's decisions and the
 /// agents' state machines.
@@ -60,7 +62,14 @@ fn main() -> ExitCode {
 }
 
 fn run(plan: Plan) -> ExitCode {
-    let report = campaign::run(plan);
+    let progress = Progress::new(plan.n_seeds, "histories", Instant::now());
+    let report = campaign::run_with(plan, |seed| {
+        let outcome = run_seed(seed);
+        if let Some(line) = progress.advance(Instant::now()) {
+            eprintln!("{line}");
+        }
+        outcome
+    });
     if let Some(found) = &report.found {
         println!("{}", campaign::explain(found));
         return ExitCode::FAILURE;

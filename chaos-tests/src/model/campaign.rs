@@ -43,8 +43,9 @@ pub fn run(plan: Plan) -> Report {
     run_with(plan, run_seed)
 }
 
-/// The same, with other histories.
-pub(super) fn run_with(plan: Plan, run_seed: fn(u64) -> Outcome) -> Report {
+/// Like [`run`], with the caller's function for the history of a seed.
+#[must_use]
+pub fn run_with(plan: Plan, run_seed: impl Fn(u64) -> Outcome + Sync) -> Report {
     let started = Instant::now();
     let next = AtomicU64::new(plan.from);
     let end = plan.from.saturating_add(plan.n_seeds);
@@ -57,7 +58,7 @@ pub(super) fn run_with(plan: Plan, run_seed: fn(u64) -> Outcome) -> Report {
     });
     std::thread::scope(|scope| {
         for _ in 0..plan.n_threads.max(1) {
-            scope.spawn(|| work(run_seed, &next, end, plan.time_max, started, &report));
+            scope.spawn(|| work(&run_seed, &next, end, plan.time_max, started, &report));
         }
     });
     let mut report = report.into_inner().expect("no thread panicked");
@@ -66,7 +67,7 @@ pub(super) fn run_with(plan: Plan, run_seed: fn(u64) -> Outcome) -> Report {
 }
 
 fn work(
-    run_seed: fn(u64) -> Outcome,
+    run_seed: impl Fn(u64) -> Outcome,
     next: &AtomicU64,
     end: u64,
     time_max: Duration,

@@ -8,6 +8,7 @@
 //! - [`rules`]: invariants that span log entries.
 //! - [`malformed`]: HTTP requests with one defect each.
 //! - [`Proxy`]: TCP connections that a test can break.
+//! - [`Progress`]: the progress of a long campaign.
 //! - [`prerequisites`]: checks for root and for programs.
 //! - [`wait`], [`Latch`] and [`loopback`]: the means against races in tests with processes and sockets.
 //!
@@ -20,6 +21,7 @@ mod latch;
 pub mod loopback;
 pub mod malformed;
 pub mod prerequisites;
+mod progress;
 mod proxy;
 mod rng;
 pub mod rules;
@@ -28,6 +30,7 @@ pub mod workload;
 
 pub use inventory::inventory_task;
 pub use latch::Latch;
+pub use progress::Progress;
 pub use proxy::Proxy;
 pub use rng::Rng;
 pub use workload::Workload;

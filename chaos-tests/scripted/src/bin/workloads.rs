@@ -8,15 +8,14 @@
 
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::Parser;
 use regency_scripted::simulation::{Campaign, Profile, trace};
+use regency_testkit::Progress;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs random histories of apps, jobs, pools, agent groups, faults and restores.
 #[derive(Parser)]
@@ -49,11 +48,10 @@ fn main() -> ExitCode {
     }
     let began = Instant::now();
     let seeds = flags.from..flags.from.saturating_add(flags.count);
-    let mut last_report = began;
+    let progress = Progress::new(flags.count, "histories", began);
     let campaign = Campaign::run_parallel(flags.profile, seeds, flags.threads, |campaign| {
-        if last_report.elapsed() >= PROGRESS_INTERVAL {
-            last_report = Instant::now();
-            eprintln!("{} of {} histories", campaign.n_histories(), flags.count);
+        if let Some(progress_line) = progress.advance(Instant::now()) {
+            eprintln!("{progress_line}");
             for line in campaign.broken_rules() {
                 eprintln!("  {line}");
             }

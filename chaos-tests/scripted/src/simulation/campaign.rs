@@ -79,12 +79,6 @@ impl Campaign {
         }
     }
 
-    /// The number of histories that have ended.
-    #[must_use]
-    pub fn n_histories(&self) -> u64 {
-        self.n_histories
-    }
-
     /// One line for each broken rule, with its first seeds.
     pub fn broken_rules(&self) -> impl Iterator<Item = String> {
         self.failing_seeds
@@ -365,7 +359,7 @@ mod tests {
         let n_threads = NonZeroUsize::new(3).expect("it is not zero");
         let mut progress = Vec::new();
         let parallel = Campaign::run_parallel(profile, 5..9, n_threads, |campaign| {
-            progress.push(campaign.n_histories());
+            progress.push(campaign.n_histories);
         });
         assert_eq!(progress, [1, 2, 3, 4]);
         assert_eq!(
