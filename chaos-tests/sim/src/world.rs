@@ -7,6 +7,7 @@ use std::time::Duration;
 use regency_mutants::Mutant;
 use regency_raft_store::simulation::{self, DiskBehavior, IgnoredSyncs};
 use regency_testkit::Rng;
+use regency_types::NodeId;
 use turmoil::{Builder, Sim};
 
 use crate::coverage::Event;
@@ -21,6 +22,12 @@ const LATENCY: (Duration, Duration) = (Duration::from_micros(200), Duration::fro
 const BEGIN_MS: u64 = 20_000;
 /// Time limit of the recovery, in milliseconds.
 const HEAL_MS: u64 = 20_000;
+/// Further time for the recovery if a snapshot is still being sent at that limit, in milliseconds.
+///
+/// turmoil never retransmits what a cut link has dropped (`Link::enqueue` in its `src/top.rs`), so such a connection
+/// stays open and silent. A leader abandons a transfer on it after 30 s without progress (ADR 0026), and its last
+/// request for progress may take 6 s more.
+const STALLED_TRANSFER_MS: u64 = 20_000;
 /// Writes that must be acknowledged after the recovery.
 const WRITES_AFTER: usize = 10;
 /// Delay of a disk whose master is to be killed while it writes.
@@ -407,19 +414,43 @@ impl World {
         true
     }
 
+    /// Whether all masters run, and have applied their whole logs up to the same entry.
+    fn logs_are_equal(&self) -> bool {
+        let masters = self.shared.masters.borrow();
+        let mut applied = masters.iter().map(|running| {
+            let core = running.as_ref()?.consensus.core_state();
+            (core.applied?.1 == core.last_log?).then_some(core.applied)
+        });
+        let first = applied.next().flatten();
+        first.is_some() && applied.all(|at| at == first)
+    }
+
+    fn leader_sends_snapshot(&self) -> bool {
+        let leader = self.leader().and_then(|who| self.shared.running(who));
+        leader.is_some_and(|leader| {
+            (1..=MASTERS as u64)
+                .any(|node| leader.consensus.snapshot_sending(NodeId(node)).is_some())
+        })
+    }
+
+    /// Steps until all masters have the same log. `false` when a rule is broken or it takes too long.
+    fn await_equal_logs(&mut self) -> bool {
+        let limit_ms = self.now_ms() + HEAL_MS;
+        let is_transfer_stalled =
+            |world: &Self| world.now_ms() >= limit_ms && world.leader_sends_snapshot();
+        self.step_until("all masters have the same log", HEAL_MS, |world| {
+            world.logs_are_equal() || is_transfer_stalled(world)
+        }) && self.step_until(
+            "all masters have the same log after a stalled snapshot transfer",
+            STALLED_TRANSFER_MS,
+            Self::logs_are_equal,
+        )
+    }
+
     /// Stops the writes and checks that all masters converge to the same state, which holds every acknowledged write.
     fn settle(&mut self) {
         *self.shared.quiet.borrow_mut() = true;
-        let same = |world: &Self| {
-            let masters = world.shared.masters.borrow();
-            let mut applied = masters.iter().map(|running| {
-                let core = running.as_ref()?.consensus.core_state();
-                (core.applied?.1 == core.last_log?).then_some(core.applied)
-            });
-            let first = applied.next().flatten();
-            first.is_some() && applied.all(|at| at == first)
-        };
-        if !self.step_until("all masters have the same log", HEAL_MS, same) {
+        if !self.await_equal_logs() {
             return;
         }
         let n = self.n_answered();
