@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 use regency_mutants::Mutant;
 use regency_raft_store::simulation::IgnoredSyncs;
-use regency_testkit::Progress;
+use regency_testkit::CampaignProgress;
 
 use crate::coverage::Coverage;
 use crate::run::Outcome;
@@ -136,7 +136,7 @@ struct Report {
 
 fn campaign(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
     let begun = Instant::now();
-    let progress = Progress::new(flags.seeds, "seeds", begun);
+    let progress = CampaignProgress::new(flags.seeds, "seeds", begun);
     let report = run_seeds(flags, options, begun, || {
         if let Some(line) = progress.advance(Instant::now()) {
             eprintln!("{line}");

@@ -13,7 +13,7 @@ use clap::Parser;
 use regency_chaos_tests::model::campaign::{self, Plan};
 use regency_chaos_tests::model::{history, mutants, run_seed, trace_of};
 use regency_mutants::{IN_THE_PRODUCT, Mutant, Suite};
-use regency_testkit::Progress;
+use regency_testkit::CampaignProgress;
 
 /// Runs random histories of failures through the replicated state, the allocator, the leader's decisions and the
 /// agents' state machines.
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
 }
 
 fn run(plan: Plan) -> ExitCode {
-    let progress = Progress::new(plan.n_seeds, "histories", Instant::now());
+    let progress = CampaignProgress::new(plan.n_seeds, "histories", Instant::now());
     let report = campaign::run_with(plan, |seed| {
         let outcome = run_seed(seed);
         if let Some(line) = progress.advance(Instant::now()) {

@@ -8,7 +8,7 @@
 //! - [`rules`]: invariants that span log entries.
 //! - [`malformed`]: HTTP requests with one defect each.
 //! - [`Proxy`]: TCP connections that a test can break.
-//! - [`Progress`]: the progress of a long campaign.
+//! - [`CampaignProgress`]: the progress of a long campaign.
 //! - [`prerequisites`]: checks for root and for programs.
 //! - [`wait`], [`Latch`] and [`loopback`]: the means against races in tests with processes and sockets.
 //!
@@ -30,7 +30,7 @@ pub mod workload;
 
 pub use inventory::inventory_task;
 pub use latch::Latch;
-pub use progress::Progress;
+pub use progress::CampaignProgress;
 pub use proxy::Proxy;
 pub use rng::Rng;
 pub use workload::Workload;

@@ -8,7 +8,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A count of finished runs, which threads share.
 #[derive(Debug)]
-pub struct Progress {
+pub struct CampaignProgress {
     total: u64,
     unit: &'static str,
     state: Mutex<ProgressState>,
@@ -20,7 +20,7 @@ struct ProgressState {
     next_line_at: Instant,
 }
 
-impl Progress {
+impl CampaignProgress {
     /// Starts a count up to `total`. `unit` is a noun in the plural, such as `histories`.
     #[must_use]
     pub fn new(total: u64, unit: &'static str, now: Instant) -> Self {
@@ -56,7 +56,7 @@ mod tests {
     #[test]
     fn every_run_counts_and_lines_are_at_least_a_minute_apart() {
         let start = Instant::now();
-        let progress = Progress::new(9, "seeds", start);
+        let progress = CampaignProgress::new(9, "seeds", start);
         let advance_at = |seconds| progress.advance(start + Duration::from_secs(seconds));
         assert_eq!(advance_at(59), None);
         assert_eq!(advance_at(60).as_deref(), Some("2 of 9 seeds"));

@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use clap::Parser;
 use regency_scripted::simulation::{Campaign, Profile, trace};
-use regency_testkit::Progress;
+use regency_testkit::CampaignProgress;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -48,7 +48,7 @@ fn main() -> ExitCode {
     }
     let began = Instant::now();
     let seeds = flags.from..flags.from.saturating_add(flags.count);
-    let progress = Progress::new(flags.count, "histories", began);
+    let progress = CampaignProgress::new(flags.count, "histories", began);
     let campaign = Campaign::run_parallel(flags.profile, seeds, flags.threads, |campaign| {
         if let Some(progress_line) = progress.advance(Instant::now()) {
             eprintln!("{progress_line}");
