@@ -196,7 +196,7 @@ def page(cluster, **variables):
     """The commands of docs/frameworks/spark.md, as a reader types them."""
     script = ''.join(block for why_not, block in re.findall(
         r'^(<!-- not run: [^\n]*\n)?```sh\n(.*?)^```$', PAGE, re.DOTALL | re.MULTILINE) if not why_not)
-    script = script.replace('m1:5050,m2:5050,m3:5050', addresses(cluster))
+    script = script.replace('127.0.0.1:5050,127.0.0.1:5051,127.0.0.1:5052', addresses(cluster))
     script = script.replace('/usr/share/java/regency-spark.jar', os.environ['REGENCY_SPARK_JAR'])
     with tempfile.TemporaryDirectory() as folder:
         # The page has hosts with names, and more memory.
@@ -208,7 +208,8 @@ def page(cluster, **variables):
         environment = dict(os.environ, SPARK_CONF_DIR=os.path.join(folder, 'conf'), **variables)
         done = subprocess.run(['bash', '-euo', 'pipefail', '-c', script], cwd=folder, env=environment,
                               stdout=subprocess.PIPE, check=True)
-    assert '499500' in done.stdout.decode().splitlines(), done.stdout.decode()
+    shown_output = re.search(r'^```text\n(.*)\n```$', PAGE, re.MULTILINE).group(1)
+    assert shown_output in done.stdout.decode().splitlines(), done.stdout.decode()
 
 
 SCENARIOS = [leaders, accepts, agent, dispatcher, dynamic, page, secured, lending, sharing]
