@@ -219,8 +219,8 @@ mod tests {
         let mut view = LiveView::default();
         let first = view.frame(&state, Duration::ZERO);
         assert!(
-            !first.contains("F"),
-            "the first frame starts where the cursor is"
+            first.starts_with(&format!("{WRAP_OFF}regency: ")),
+            "the first frame starts where the cursor is: {first:?}"
         );
         assert!(first.contains("reason 19") && !first.contains("reason 11\x1b"));
         let n_lines = first.matches('\n').count();
