@@ -170,7 +170,34 @@ fn cause(app: &App, wait_reason: Option<&String>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use regency_services::Status;
+
     use super::*;
+
+    #[test]
+    fn a_terminal_gets_the_state_of_the_pages_and_a_pipe_its_released_word() {
+        let reason = "no agent has 64 cpus".to_owned();
+        for (status, instances, deployments, script_word) in [
+            (Status::Held, 1, json!([]), "held"),
+            (Status::Failing, 1, json!([]), "failing"),
+            (Status::Deploying, 1, json!([{"id": "a"}]), "deploying"),
+            (Status::Suspended, 0, json!([]), "suspended"),
+            (Status::Unhealthy, 1, json!([]), "unhealthy"),
+            (Status::Waiting, 1, json!([]), "waiting"),
+            (Status::Running, 1, json!([]), "deployed"),
+        ] {
+            let app = json!({"id": "/web", "version": "2026-01-01T00:00:00.000Z", "instances": instances,
+                "tasksRunning": 0, "tasksHealthy": 0, "deployments": deployments,
+                "condition": {"status": status.name()}});
+            let app: App = serde_json::from_value(app).unwrap();
+            for wait_reason in [None, Some(&reason)] {
+                let text = wide_status(&app, wait_reason, None);
+                assert_eq!(text.split(':').next(), Some(status.name()));
+            }
+            let text = status_for_scripts(&app, None);
+            assert_eq!(text.split(':').next(), Some(script_word));
+        }
+    }
 
     #[test]
     fn a_complete_app_waits_for_an_incomplete_one_of_its_deployment() {
