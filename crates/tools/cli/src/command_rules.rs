@@ -22,6 +22,17 @@ const SHORT_FLAGS: [(&str, char); 7] = [
     ("tail", 'n'),
     ("yes", 'y'),
 ];
+/// Flags that many commands have, and the name of the value that each takes in all of them. A switch has none.
+const FLAG_VALUES: [(&str, Option<&str>); 8] = [
+    ("all", None),
+    ("detach", None),
+    ("dry-run", None),
+    ("follow", None),
+    ("json", None),
+    ("timeout", Some("TIME")),
+    ("wait", None),
+    ("yes", None),
+];
 
 fn split(line: &str) -> Vec<OsString> {
     line.split(' ')
@@ -88,6 +99,15 @@ fn check_flags(name: &str, command: &Command) {
             flag(command, long).is_none_or(|it| it.get_short() == Some(short)),
             "{name} lacks -{short}"
         );
+    }
+    for (long, value) in FLAG_VALUES {
+        let expected = match value {
+            Some(value) => format!("--{long} <{value}>"),
+            None => format!("--{long}"),
+        };
+        if let Some(argument) = flag(command, long) {
+            assert_eq!(argument.to_string(), expected, "{name}");
+        }
     }
     for argument in command.get_positionals() {
         let usage = argument.to_string();

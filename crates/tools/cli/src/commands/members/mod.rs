@@ -49,8 +49,9 @@ struct VoterChangeFlags {
 
     /// Maximum time to wait for the masters that the change needs to respond and catch up with the log. Default: `1m`,
     /// and no wait for `remove`.
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
-    wait: Option<Duration>,
+    // Scripts for earlier releases call it `--wait`, which is a switch in other commands.
+    #[arg(long, alias = "wait", value_name = "TIME", value_parser = humantime::parse_duration)]
+    timeout: Option<Duration>,
 }
 
 impl VoterChangeFlags {
@@ -172,7 +173,7 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
             let operator = common.masters.client()?;
             let promote = MemberChange::Promote(change.member_ids(&ids));
             let members =
-                change_when_ready(&operator, &promote, change.wait.unwrap_or(CATCH_UP_WAIT))
+                change_when_ready(&operator, &promote, change.timeout.unwrap_or(CATCH_UP_WAIT))
                     .await?;
             print_members(
                 &common,
@@ -188,7 +189,7 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
             let operator = common.masters.client()?;
             let remove = MemberChange::Remove(change.member_ids(&ids));
             let members =
-                change_when_ready(&operator, &remove, change.wait.unwrap_or_default()).await?;
+                change_when_ready(&operator, &remove, change.timeout.unwrap_or_default()).await?;
             let outcome = format!(
                 "removed {}; the process exits automatically",
                 master_list(&ids)
@@ -278,7 +279,7 @@ async fn replace(
         new: new.id,
         force: change.force.iter().copied().collect(),
     });
-    change_when_ready(operator, &replace, change.wait.unwrap_or(CATCH_UP_WAIT))
+    change_when_ready(operator, &replace, change.timeout.unwrap_or(CATCH_UP_WAIT))
         .await
         .with_context(|| {
             format!(
@@ -288,16 +289,16 @@ async fn replace(
         })
 }
 
-/// Retries a change until all masters concerned respond and have caught up, for at most `wait`.
+/// Retries a change until all masters concerned respond and have caught up, for at most `timeout`.
 async fn change_when_ready(
     operator: &OperatorClient,
     change: &MemberChange,
-    wait: Duration,
+    timeout: Duration,
 ) -> Result<Parsed<Membership>, MembersError> {
     let start = tokio::time::Instant::now();
     loop {
         match operator.change_members(change).await {
-            Err(failure) if failure.is_temporary() && start.elapsed() < wait => {}
+            Err(failure) if failure.is_temporary() && start.elapsed() < timeout => {}
             result => return result,
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -348,9 +349,25 @@ fn show_health(common: &QueryFlags, health: &Parsed<Health>) -> anyhow::Result<E
 
 #[cfg(test)]
 mod tests {
+    use clap::{Args as _, FromArgMatches as _};
     use regency_api::members::Member;
 
     use super::*;
+
+    #[test]
+    fn wait_is_a_synonym_of_timeout() {
+        for flag in ["--timeout", "--wait"] {
+            let command = Flags::augment_args(clap::Command::new("members"));
+            let matches = command.get_matches_from(["members", "promote", flag, "5s", "4"]);
+            let Action::Promote { ids, change, .. } =
+                Flags::from_arg_matches(&matches).unwrap().action
+            else {
+                panic!("{flag} selects another action");
+            };
+            assert_eq!(ids, [4], "{flag}");
+            assert_eq!(change.timeout, Some(Duration::from_secs(5)), "{flag}");
+        }
+    }
 
     #[test]
     fn the_hint_for_a_learner_leads_to_an_odd_number_of_voters() {
