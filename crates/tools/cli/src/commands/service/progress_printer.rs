@@ -128,24 +128,47 @@ fn check_not_failing(app: &App, own_deployment: &DeploymentResult<'_>) -> anyhow
     Err(failure.into())
 }
 
-/// The operator's next step for an app whose new version cannot start.
+/// The operator's next step for an app whose new version cannot start. It is never a removal, which would destroy
+/// the app's volumes.
 fn advice_on_failure(app: &App) -> String {
     let id = &app.id;
     let n_serving = app.condition.serving;
-    if n_serving == 0 {
-        "correct it and apply it with --force, or remove it".to_owned()
+    let correction = "correct it and apply it with --force";
+    let correction_or_rollback =
+        format!("{correction}, or undo it with 'regency service rollback {id}'");
+    if n_serving == 0 && app.condition.rollback_version.is_none() {
+        correction.to_owned()
+    } else if n_serving == 0 {
+        correction_or_rollback
     } else if app.labels.contains_key(ROLLBACK_AFTER_LABEL) {
         format!("its label asks the masters for a rollback; see 'regency service status {id}'")
     } else {
-        format!(
-            "{n_serving} old instance(s) still serve; correct it and apply it with --force, or undo it with 'regency service rollback {id}'"
-        )
+        format!("{n_serving} old instance(s) still serve; {correction_or_rollback}")
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn an_app_that_is_down_is_offered_a_rollback_if_it_has_an_earlier_version() {
+        for (earlier_version, expected) in [
+            (None, "correct it and apply it with --force"),
+            (
+                Some("2026-01-01T00:00:00.000Z"),
+                "correct it and apply it with --force, or undo it with 'regency service rollback /db'",
+            ),
+        ] {
+            let app = json!({"id": "/db", "version": "2026-01-02T00:00:00.000Z", "instances": 1,
+                "tasksRunning": 0, "tasksHealthy": 0, "deployments": [],
+                "condition": {"rollbackVersion": earlier_version}});
+            let app: App = serde_json::from_value(app).unwrap();
+            assert_eq!(advice_on_failure(&app), expected);
+        }
+    }
 
     #[test]
     fn a_failing_check_names_the_command_that_shows_its_output() {
