@@ -89,12 +89,12 @@ def _downloads() -> list[Step]:
         return Step(f"get-{name}", description, command, Kind.DOWNLOAD, 180, (), {"package cache": 1}, missing)
 
     apt, npm = has.programs("apt-get"), has.programs("npm")
-    pypi_clients = "\n".join(f"chaos-tests/environment chaos-tests/clients/{client}" for client in PYPI_CLIENTS)
+    pypi_clients = "\n".join(f"chaos-tests/support/environment chaos-tests/clients/{client}" for client in PYPI_CLIENTS)
     pymesos = "PYTHON=$(chaos-tests/clients/pymesos/python)\nexport PYTHON\n"
-    pymesos += "chaos-tests/environment chaos-tests/clients/pymesos\n"
-    pymesos += "chaos-tests/environment chaos-tests/clients/credentials"
+    pymesos += "chaos-tests/support/environment chaos-tests/clients/pymesos\n"
+    pymesos += "chaos-tests/support/environment chaos-tests/clients/credentials"
     terminal = "command -v tmux || { apt-get -q update && apt-get -qy install tmux; }\n"
-    terminal += "chaos-tests/environment chaos-tests/clients/terminal"
+    terminal += "chaos-tests/support/environment chaos-tests/clients/terminal"
     prometheus = has.installed_or(apt, "prometheus", "promtool")
     browser = npm + has.installed_or(apt + has.root(), os.environ.get("CHROMIUM", "chromium"))
     return [
@@ -112,7 +112,7 @@ def _downloads() -> list[Step]:
         download("spark", "PySpark", "chaos-tests/clients/spark/run --install", has.programs("javac")),
         download("clients", "Mesos clients from PyPI", pypi_clients, ()),
         download("pymesos", "pymesos", pymesos, has.python_for_pymesos()),
-        download("npm-client", "mesos-framework", "chaos-tests/environment chaos-tests/clients/mesos-framework", npm),
+        download("npm-client", "mesos-framework", "chaos-tests/support/environment chaos-tests/clients/mesos-framework", npm),
         download(
             "marathon",
             "Marathon's Python client and Traefik",
@@ -122,19 +122,19 @@ def _downloads() -> list[Step]:
         download(
             "metronome",
             "Metronome's Python client and cronsim",
-            "chaos-tests/environment chaos-tests/clients/metronome",
+            "chaos-tests/support/environment chaos-tests/clients/metronome",
             (),
         ),
-        download("discovery", "Traefik 3", "chaos-tests/discovery/run --install", has.programs("micromamba")),
+        download("discovery", "Traefik 3", "chaos-tests/system/discovery/run --install", has.programs("micromamba")),
         download(
             "applications",
             "the programs of the shop",
-            "chaos-tests/applications/run --install",
+            "chaos-tests/system/applications/run --install",
             has.programs("micromamba") + apt + has.installed_or(has.root(), "pg_ctlcluster"),
         ),
-        download("openapi", "schemathesis and a generator", "chaos-tests/environment chaos-tests/clients/openapi", ()),
+        download("openapi", "schemathesis and a generator", "chaos-tests/support/environment chaos-tests/clients/openapi", ()),
         download("terminal", "tmux", terminal, has.installed_or(apt + has.root(), "tmux")),
-        download("browser", "Chromium and Playwright", "chaos-tests/browser/run --install", browser),
+        download("browser", "Chromium and Playwright", "chaos-tests/system/browser/run --install", browser),
         download("docker", "a Docker engine", ".ci/docker --fetch", has.root() + apt + has.programs("ip")),
     ]
 
@@ -278,16 +278,16 @@ def _black_box_tests() -> list[Step]:
                 ("openapi", "a generated client, and schemathesis"),
             ]
         ),
-        test("discovery", "the example of its page", f"chaos-tests/discovery/run {SHIPPED}", 60, "get-discovery"),
-        late(test("applications", "the shop", f"chaos-tests/applications/run {SHIPPED}", 180, "get-applications")),
-        test("peers", "runs overflow to a peer cluster; access", f"chaos-tests/clusters/run {SHIPPED} short", 150),
+        test("discovery", "the example of its page", f"chaos-tests/system/discovery/run {SHIPPED}", 60, "get-discovery"),
+        late(test("applications", "the shop", f"chaos-tests/system/applications/run {SHIPPED}", 180, "get-applications")),
+        test("peers", "runs overflow to a peer cluster; access", f"chaos-tests/system/clusters/run {SHIPPED} short", 150),
         test(
             "manual",
             "the examples of some pages; .ci/nightly has all",
-            f"chaos-tests/manual/run {SHIPPED} {' '.join(EXAMPLE_PAGES)}",
+            f"chaos-tests/system/manual/run {SHIPPED} {' '.join(EXAMPLE_PAGES)}",
             60,
         ),
-        test("browser", "the web pages in Chromium", f"chaos-tests/browser/run {SHIPPED}", 360, "get-browser"),
+        test("browser", "the web pages in Chromium", f"chaos-tests/system/browser/run {SHIPPED}", 360, "get-browser"),
         test(
             "marathon",
             "its client, Traefik, Prometheus",
@@ -313,7 +313,7 @@ def _black_box_tests() -> list[Step]:
         test(
             "fairness",
             "offers under quotas are those of Mesos; .ci/nightly has all ten scenarios",
-            f"python3 -B chaos-tests/fairness/compare.py {SHIPPED} --runs 4 --interval 0.4 --only 'one role of three'",
+            f"python3 -B chaos-tests/clients/fairness/compare.py {SHIPPED} --runs 4 --interval 0.4 --only 'one role of three'",
             120,
         ),
         *(

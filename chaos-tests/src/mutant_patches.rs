@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 
 /// The directory of the patches, relative to the root of the tree.
-const FOLDER: &str = "chaos-tests/mutants/changes";
+const FOLDER: &str = "chaos-tests/simulations/mutants/changes";
 /// The dependency through which patched code checks whether a mutant is enabled.
 const DEPENDENCY: &str = "regency-mutants = { workspace = true }\n";
 /// Directories of a checkout that are not copied.

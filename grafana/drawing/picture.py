@@ -13,7 +13,7 @@ from pathlib import Path
 from .model import DashboardError, fill_in, step_values
 
 HERE = Path(__file__).resolve().parent
-ENVIRONMENT = HERE.parent.parent / "chaos-tests" / "environment"
+ENVIRONMENT = HERE.parent.parent / "chaos-tests/support/environment"
 
 # In pixels, as in Grafana.
 LAYOUT = {"width": 1600, "header": 40, "cell": 30, "gap": 8}

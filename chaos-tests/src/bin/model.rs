@@ -34,7 +34,7 @@ struct Flags {
     /// Print the full trace of the first seed; with --mutants, the shrunk history that detected each mutant.
     #[arg(long)]
     trace: bool,
-    /// Enable each mutant in turn, and report what detected it. Needs the build of `chaos-tests/mutants/run`.
+    /// Enable each mutant in turn, and report what detected it. Needs the build of `chaos-tests/simulations/mutants/run`.
     #[arg(long)]
     mutants: bool,
     /// Enable only the mutants whose name contains this text.
@@ -97,7 +97,7 @@ fn run(plan: Plan) -> ExitCode {
 
 fn try_mutants(plan: Plan, only: &str, traced: bool) -> ExitCode {
     if !IN_THE_PRODUCT {
-        println!("this program has no defects; chaos-tests/mutants/run builds one that has");
+        println!("this program has no defects; chaos-tests/simulations/mutants/run builds one that has");
         return ExitCode::FAILURE;
     }
     let all = [Suite::Model, Suite::JobModel, Suite::ModelItself]

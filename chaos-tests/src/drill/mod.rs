@@ -152,7 +152,7 @@ impl Drill {
     /// # Errors
     /// When the check cannot be run.
     pub async fn empty_panels(&self) -> anyhow::Result<Option<String>> {
-        // The drill has one cluster. `chaos-tests/clusters` checks the metrics of peers.
+        // The drill has one cluster. `chaos-tests/system/clusters` checks the metrics of peers.
         let flags = ["--check", "--strict", "--allow-empty", "No peers"];
         self.draw(flags.map(OsStr::new)).await
     }

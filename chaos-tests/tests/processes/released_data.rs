@@ -1,4 +1,4 @@
-//! Test of the stored data of releases, as `chaos-tests/fixtures/record` archives it: this build opens it whole.
+//! Test of the stored data of releases, as `chaos-tests/support/fixtures/record` archives it: this build opens it whole.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -74,7 +74,7 @@ async fn a_cluster_continues_from_the_directories_of_each_release() {
 }
 
 fn unpack(release: &str, dir: &Path) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("fixtures/{release}.tar.zst"));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("support/fixtures/{release}.tar.zst"));
     let tar = zstd::Decoder::new(File::open(path).expect("the archive")).expect("a decoder");
     tar::Archive::new(tar)
         .unpack(dir)
