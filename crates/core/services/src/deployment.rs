@@ -1,4 +1,5 @@
-//! Deployments: the stored record of what one request changed. Progress is derived from the instances.
+//! Deployments: the stored record of what one request changed. Its progress is derived from the apps' versions and
+//! instances.
 //!
 //! A deployment has one `AppChange` for each app, and locks these apps while it runs. A *successor* is a later
 //! deployment that took some of the apps over.

@@ -28,8 +28,9 @@
 //! | orphan | an instance or volume whose app has no definition |
 //! | hold | the freeze of an app whose restored definition contradicts the agents' reports |
 //!
-//! Documents hold what clients asked for. Instances, locks and progress are derived from them and from
-//! the tasks in the state, so every master shows the same and a new leader has nothing to recover.
+//! Documents hold what clients asked for, and the gates and the fallback of each rollout. Instances and locks are
+//! derived from them and from the tasks in the state, so every master shows the same and a new leader has nothing to
+//! recover.
 //! This crate knows no clock, no randomness and no socket.
 
 pub mod app;

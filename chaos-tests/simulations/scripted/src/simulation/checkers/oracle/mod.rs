@@ -1,5 +1,5 @@
 //! The oracle of W4 and W5: the cpus of a cluster, and the rules of `docs/capacity/pools.md` as plain sums. Cpus are the only
-//! scarce resource. Where the design leaves a choice the oracle finds an obstacle, so what it places must run.
+//! scarce resource. Where the planner has a choice the oracle finds an obstacle, so what it places must run.
 
 mod demands;
 mod preemption;
