@@ -10,6 +10,8 @@ from pathlib import Path
 WORDS_MAX = 3000
 # A page with this comment is written by a test, and may be longer.
 GENERATED = "<!-- Generated"
+# It grows with each release, and is searched rather than read.
+CHANGELOG = "CHANGELOG.md"
 # Only paths that begin with one of these, or that end in `.rs`, are taken for paths of the checkout.
 TOP_LEVEL = (
     ".ci/",
@@ -62,7 +64,7 @@ def check(root: Path, files: list[str]) -> Iterator[str]:
         if not page.endswith(".md"):
             continue
         text = (root / page).read_text(encoding="utf-8")
-        if len(text.split()) > WORDS_MAX and GENERATED not in text:
+        if len(text.split()) > WORDS_MAX and GENERATED not in text and page != CHANGELOG:
             yield f"{page}: {len(text.split())} words, more than {WORDS_MAX}; split it by topic"
         for link in broken_links(root, page, text):
             yield f"{page}: the link to {link} leads nowhere"
