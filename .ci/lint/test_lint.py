@@ -8,6 +8,7 @@ import unittest
 from pathlib import Path
 
 LINT = Path(__file__).resolve().parent / "run"
+WORKFLOW = "on: push\njobs:\n  test:\n    runs-on: ubuntu-latest\n    steps:\n"
 
 # The name of a file, its text with a fault, and without.
 SAMPLES = (
@@ -16,12 +17,14 @@ SAMPLES = (
     ("script", "#!/bin/sh\nrm $1\n", '#!/bin/sh\nrm "$1"\n'),
     ("page.js", "consol.log(1);\n", "console.log(1);\n"),
     ("Raw.java", "class Raw { java.util.List list; }\n", "class Raw { java.util.List<String> list; }\n"),
+    (".github/workflows/test.yml", WORKFLOW + "      - rum: make\n", WORKFLOW + "      - run: make\n"),
 )
 
 
 def lint(files: dict[str, str]) -> subprocess.CompletedProcess[str]:
     with tempfile.TemporaryDirectory() as directory:
         for name, text in files.items():
+            Path(directory, name).parent.mkdir(parents=True, exist_ok=True)
             Path(directory, name).write_text(text)
         return subprocess.run([LINT, *files], cwd=directory, capture_output=True, text=True, check=False)
 
@@ -30,7 +33,7 @@ class LintTest(unittest.TestCase):
     def test_each_linter_finds_a_fault(self) -> None:
         done = lint({name: faulty for name, faulty, _ in SAMPLES})
         self.assertEqual(done.returncode, 1)
-        self.assertIn("failed: ruff mypy shellcheck eslint javac", done.stderr, done.stdout)
+        self.assertIn("failed: ruff mypy shellcheck eslint javac actionlint", done.stderr, done.stdout)
 
     def test_mended_files_pass_and_types_of_tests_are_not_checked(self) -> None:
         done = lint({**{name: mended for name, _, mended in SAMPLES}, "test_types.py": 'n: int = "1"\n'})
