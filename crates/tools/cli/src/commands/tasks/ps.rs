@@ -25,7 +25,7 @@ pub(crate) struct Flags {
     #[arg(value_name = "APP|TASK")]
     name: Option<String>,
 
-    /// Include tasks that have ended.
+    /// Include tasks that have ended. `--json` without a name or `--framework` always has them.
     #[arg(short, long)]
     all: bool,
 
@@ -35,6 +35,15 @@ pub(crate) struct Flags {
 
     #[command(flatten)]
     common: QueryFlags,
+}
+
+impl Flags {
+    /// Whether tasks that have ended are listed. Unfiltered JSON is the whole response to GET_TASKS, from which scripts
+    /// read `completed_tasks`.
+    fn includes_ended(&self) -> bool {
+        let has_filter = self.name.is_some() || self.framework.is_some();
+        self.all || (self.common.json && !has_filter)
+    }
 }
 
 /// Shows tasks.
@@ -70,7 +79,9 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         None => true,
     };
     let is_selected = |task: &Task| {
-        (flags.all || !task.has_ended()) && matches_name(task.id()) && matches_framework(task)
+        (flags.includes_ended() || !task.has_ended())
+            && matches_name(task.id())
+            && matches_framework(task)
     };
     if flags.common.json {
         let mut response = operator.read_call(&json!({"type": "GET_TASKS"})).await?;
@@ -166,6 +177,27 @@ fn row(task: &Task, hostnames: &BTreeMap<String, String>, now: Duration) -> [Str
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn json_without_a_filter_has_the_tasks_that_ended() {
+        use clap::Parser as _;
+
+        #[derive(clap::Parser)]
+        struct CommandLine {
+            #[command(flatten)]
+            flags: Flags,
+        }
+        for (line, expected) in [
+            ("ps --json", true),
+            ("ps --json web", false),
+            ("ps --json --framework marathon", false),
+            ("ps --json --all web", true),
+            ("ps", false),
+        ] {
+            let flags = CommandLine::parse_from(line.split(' ')).flags;
+            assert_eq!(flags.includes_ended(), expected, "{line}");
+        }
+    }
 
     #[test]
     fn filtered_json_keeps_its_lists_and_the_fields_of_tasks() {
