@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use regency_state::FEATURE_LEVEL;
 use regency_state::bounds::DocumentLimits;
+use regency_state::{DocumentWrite, FEATURE_LEVEL, State};
 use regency_testkit::wait::until_true;
 use regency_workload::store::StoreSize;
 use serde_json::{Value, json};
 
 use super::routes::TABLE;
 use super::routes::table::RouteEffect;
-use super::testing::workloads::{ADMIN, ON_CALL, WorkloadMaster, request};
+use super::testing::workloads::{ADMIN, ON_CALL, TEAMS, WorkloadMaster, request};
 use crate::documents::{kind_of, kinds};
 
 /// Each line of a file is a key and a value of that feature level. The files are never rewritten.
@@ -195,6 +195,75 @@ async fn stopping_needs_neither_room_nor_the_right_to_secrets() {
                 "{line} {body}: {text}"
             ),
         }
+    }
+}
+
+#[tokio::test]
+async fn only_an_author_gives_up_a_secret_without_the_right_to_it() {
+    let fixture = WorkloadMaster::start().await;
+    let team = TEAMS[1];
+    let plain = json!({"cmd": "true", "user": team, "role": team, "env": {}, "secrets": {}});
+    let mut secret = plain.clone();
+    secret["env"] = json!({"P": {"secret": "p"}});
+    secret["secrets"] = json!({"p": {"source": "db"}});
+    let job = |id: &str, run: &Value| json!({"id": id, "run": run});
+    fixture.ok("PUT /v2/apps/web", secret.clone()).await;
+    fixture.ok("PUT /v2/apps/site/web", secret.clone()).await;
+    let jobs = json!([job("dump", &secret), job("sync", &secret)]);
+    fixture.ok("PUT /regency/jobs", jobs).await;
+    // As if the team had written all this while it had the right.
+    let before = fixture.state();
+    let writes = before
+        .documents_since(&State::default())
+        .filter_map(|change| {
+            let document = change.after?;
+            Some(DocumentWrite {
+                key: document.key.clone(),
+                expected_version: Some(document.version),
+                value: Some(document.value.clone()),
+                principal: Some(team.to_owned()),
+            })
+        })
+        .collect();
+    fixture.commit(writes).await;
+    let web = "PUT /v2/apps/web?force=true";
+    let first = fixture.ok(web, json!({"instances": 2})).await;
+    let mut member = plain.clone();
+    member["id"] = "web".into();
+    let group = json!({"apps": [member], "dependencies": ["/web"]});
+    for (principal, line, body, expected) in [
+        (team, web, json!({"instances": 3}), 403),
+        (team, web, json!({"cmd": "env"}), 403),
+        (
+            team,
+            "POST /v2/apps/web/restart?force=true",
+            Value::Null,
+            403,
+        ),
+        (ON_CALL, web, plain.clone(), 403),
+        // That makes it the author of the newest version.
+        (ON_CALL, web, json!({"instances": 0}), 200),
+        (ON_CALL, web, plain.clone(), 403),
+        (team, web, plain.clone(), 200),
+        (team, web, json!({"version": first["version"]}), 403),
+        (team, web, secret.clone(), 403),
+        (
+            ON_CALL,
+            "PUT /v2/groups/site?force=true",
+            group.clone(),
+            403,
+        ),
+        (team, "PUT /v2/groups/site?force=true", group, 200),
+        (ON_CALL, "PUT /regency/jobs", job("dump", &plain), 403),
+        (ON_CALL, "PUT /v1/jobs/sync", job("sync", &plain), 403),
+        (team, "PUT /v1/jobs/sync", job("sync", &secret), 403),
+        (team, "PUT /regency/jobs", job("dump", &plain), 200),
+        (team, "PUT /v1/jobs/sync", job("sync", &plain), 200),
+        (team, "PUT /regency/jobs", job("dump", &secret), 403),
+    ] {
+        let (status, text) = fixture.master.send(&request(principal, line, &body)).await;
+        assert_eq!(status, expected, "{principal}: {line} {body}: {text}");
+        assert!(status == 200 || text.contains("use_secrets"), "{text}");
     }
 }
 

@@ -23,7 +23,7 @@ use regency_state::*;
 use regency_types::*;
 use regency_wire::resources::attributes_to_wire;
 use regency_wire::v1::{AgentInfo, TaskStatus};
-use regency_workload::framework;
+use regency_workload::{Denial, framework};
 use serde_json::{Value, json};
 
 /// The outside framework that holds the offers of [`Fixture::withheld`].
@@ -44,6 +44,8 @@ pub struct Fixture {
     pub attached: BTreeSet<AgentId>,
     /// Attached agents of which an outside framework holds all that is free.
     pub withheld: BTreeSet<AgentId>,
+    /// The principals whose definitions may not be launched if they use a secret.
+    pub barred_from_secrets: BTreeSet<String>,
     /// Cluster time, which the wall clock shows too.
     pub now: ClusterTime,
 }
@@ -238,7 +240,14 @@ impl Fixture {
         let round = self.engine.round(RoundInputs {
             catalog: &self.catalog,
             is_attached: &|agent| self.attached.contains(agent),
-            authorize: &|_| Ok(()),
+            authorize: &|definition| {
+                let author = definition.author.as_ref();
+                let is_barred = author.is_some_and(|it| self.barred_from_secrets.contains(it));
+                if is_barred && !definition.app.run_as().secrets.is_empty() {
+                    return Err(Denial("use_secrets".to_owned()));
+                }
+                Ok(())
+            },
             assignments: self.planner.assignments(),
             region: None,
             default_roles: AcceptedRoles::Any,

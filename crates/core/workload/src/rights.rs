@@ -24,6 +24,19 @@ impl RunAs {
             ..self
         }
     }
+
+    /// The properties to check for replacing it by another version. `own_versions` are those of the same app or job
+    /// that the caller wrote with the right to their secrets.
+    ///
+    /// Their secrets are left out, so that an author who has lost the right to one can give it up. Other secrets stay:
+    /// between teams that share a user and a role, only they protect it from being replaced.
+    #[must_use]
+    pub fn for_replacing(mut self, own_versions: impl Iterator<Item = Self>) -> Self {
+        for own in own_versions {
+            self.secrets.retain(|name| !own.secrets.contains(name));
+        }
+        self
+    }
 }
 
 /// The reason why a principal may not run, change or stop an app or job: a missing permission or, for a launch, a secret

@@ -45,12 +45,12 @@ impl RequestPlanner<'_> {
         Ok(())
     }
 
-    /// Checks that a job is valid here, and that the caller may run both it and its stored version.
+    /// Checks that a job is valid here, and that the caller may run it and replace its stored version.
     pub(crate) fn check_job(&self, graph: &JobGraph<'_>, job: &JobSpec) -> Result<(), Error> {
         let rights = self.cx.rights;
         let before = self.catalog.definition(&job.id);
         if let Some(stored) = before {
-            self.authorize(stored)?;
+            self.authorize_replacing(stored)?;
         }
         spec::validate(job, before.map(|it| &it.job), self.cx.wall)?;
         rights.authorize(Some(&job.run.run_as()))?;

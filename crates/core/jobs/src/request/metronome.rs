@@ -45,7 +45,8 @@ impl RequestPlanner<'_> {
         body: &Value,
         missing_schedules: MissingSchedules,
     ) -> Result<ResponseSubject, Error> {
-        let before = &self.runnable_job(id)?.job;
+        // `store` checks the further rights that the change needs.
+        let before = &self.stoppable_job(id)?.job;
         let fields = with_stored_fields(body, id, before)?;
         let mut job = spec::read(&fields, self.cx.defaults)?;
         keep_dependency_conditions(&mut job, &fields, before);

@@ -1,15 +1,16 @@
-//! The checks of whether the caller of a request may run or stop a job.
+//! The checks of whether the caller of a request may run, replace or stop a job.
 
 use std::sync::Arc;
 
 use regency_workload::Error;
 
 use super::RequestPlanner;
+use crate::job::JobVersion;
 use crate::run::Run;
 use crate::{Definition, JobId, RunId};
 
 impl<'a> RequestPlanner<'a> {
-    /// A job that the caller may run and change.
+    /// A job that the caller may run.
     pub(crate) fn runnable_job(&self, id: &JobId) -> Result<&'a Definition, Error> {
         let definition = self.catalog.visible_job(id, self.cx.rights)?;
         self.authorize(definition)?;
@@ -48,6 +49,21 @@ impl<'a> RequestPlanner<'a> {
         self.cx
             .rights
             .authorize(Some(&definition.run_as()))
+            .map_err(Error::from)
+    }
+
+    /// Checks that the caller may replace a stored version by another.
+    pub(super) fn authorize_replacing(&self, stored: &Definition) -> Result<(), Error> {
+        let job = self.catalog.jobs.get(&stored.job.id);
+        let own_versions = job
+            .into_iter()
+            .flat_map(|job| job.versions.values().rev())
+            .map_while(JobVersion::definition)
+            .filter(|it| it.author.as_deref() == self.cx.rights.principal())
+            .map(|it| it.run_as());
+        self.cx
+            .rights
+            .authorize(Some(&stored.run_as().for_replacing(own_versions)))
             .map_err(Error::from)
     }
 

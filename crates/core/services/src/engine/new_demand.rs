@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_types::Generation;
+use regency_workload::Denial;
 
 use super::demand::InstanceScope;
 use super::reconcile::Reconciler;
@@ -75,12 +76,27 @@ impl Reconciler<'_, '_> {
         if let Some(reason) = definition.app.unsupported_reason() {
             return Some(LaunchHold::Refused(reason.to_owned()));
         }
-        if let Err(denial) = (self.inputs.authorize)(definition) {
+        if let Err(denial) = self.authorize_launch(definition) {
             return Some(LaunchHold::Refused(denial.to_string()));
         }
         definition
             .awaits_dependencies_or_before_deploy()
             .then_some(LaunchHold::BeforeDeploy)
+    }
+
+    /// Checks that the author of a definition may run it. So must the author of the newest version, who decides how
+    /// many instances of an older one are launched, and for how long.
+    fn authorize_launch(&self, definition: &Definition) -> Result<(), Denial> {
+        (self.inputs.authorize)(definition)?;
+        match self.service.definition() {
+            Some(newest) if newest.author != definition.author => {
+                (self.inputs.authorize)(&Definition {
+                    author: newest.author.clone(),
+                    ..definition.clone()
+                })
+            }
+            _ => Ok(()),
+        }
     }
 }
 

@@ -3,11 +3,11 @@
 //! A `Draft` collects the changes of one request, and makes these checks as it adds each change. The ACLs are checked
 //! against the *identity* of an app (`RunAs`), which includes its user, role and secrets. To *run* an app, the caller
 //! needs the rights to its whole identity. To *stop* it, the caller needs no right to the secrets, so `for_stopping`
-//! leaves them out.
+//! leaves them out. To *replace* a version, the caller needs no right to the secrets that it has itself used in the app.
 
 use super::draft::Draft;
 use crate::app::App;
-use crate::{Deployment, Error, PathId, RunAs, Service};
+use crate::{Definition, Deployment, Error, PathId, RunAs, Service};
 
 impl Draft<'_> {
     /// Checks that the caller may run apps with this identity. `None` requires the rights of an administrator.
@@ -43,7 +43,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Checks that the caller may run the new definition and those that it replaces, and that the app's group allows
+    /// Checks that the caller may run the new definition and replace the stored ones, and that the app's group allows
     /// its role.
     pub(super) fn authorize_definition(&self, app: &App) -> Result<(), Error> {
         let before = self.catalog.definition(&app.id);
@@ -65,22 +65,30 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Checks that the caller may run the newest stored version of an app, and the version that serves.
+    /// Checks that the caller may replace the newest stored version of an app, and the version that serves.
     fn authorize_replaced_versions(&self, id: &PathId) -> Result<(), Error> {
-        let Some(newest) = self.catalog.definition(id) else {
+        let Some(service) = self.catalog.service(id) else {
             return Ok(());
         };
-        self.authorize(Some(&newest.app.run_as()))?;
-        // While an upgrade is paused, as at its canary, a change may start instances of the old version.
-        if let Some(serving) = self
-            .catalog
-            .service(id)
-            .and_then(Service::published_version)
+        let Some(newest) = service.definition() else {
+            return Ok(());
+        };
+        self.authorize_replacing(service, newest)?;
+        // While an upgrade is paused, as at its canary, a change also concerns the instances of the old version.
+        if let Some(serving) = service.published_version()
             && serving.version != newest.version
         {
-            self.authorize(Some(&serving.app.run_as()))?;
+            self.authorize_replacing(service, serving)?;
         }
         Ok(())
+    }
+
+    fn authorize_replacing(&self, service: &Service, replaced: &Definition) -> Result<(), Error> {
+        let own_versions = service
+            .versions()
+            .filter(|it| it.author == self.deployment.author && !may_be_suspension(it))
+            .map(|it| it.app.run_as());
+        self.authorize(Some(&replaced.app.run_as().for_replacing(own_versions)))
     }
 
     /// The role that the group at the top gives to an app, if it has `enforceRole`.
@@ -109,6 +117,11 @@ impl Draft<'_> {
             .run_as(self.catalog)
             .try_for_each(|app| self.authorize(Some(&app.for_stopping())))
     }
+}
+
+/// Whether a version may have come from scaling to 0, so that its author need never have had the right to its secrets.
+fn may_be_suspension(definition: &Definition) -> bool {
+    definition.app.instances == 0 && definition.version != definition.created
 }
 
 fn only_scales_to_zero(old: &App, new: &App) -> bool {

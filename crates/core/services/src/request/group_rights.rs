@@ -86,9 +86,11 @@ impl Draft<'_> {
             .services_within(id)
             .filter_map(|it| it.definition())
         {
-            let run_as = match group {
-                Some(_) => member.app.run_as(),
-                None => member.app.run_as().for_stopping(),
+            let run_as = match (&group, self.apps.get(&member.app.id)) {
+                (Some(_), None) => member.app.run_as(),
+                // The request changes the app too, so the settings apply to its new version.
+                (Some(_), Some(Some(changed))) => changed.app.run_as(),
+                (Some(_), Some(None)) | (None, _) => member.app.run_as().for_stopping(),
             };
             members_by_rights.insert(run_as, &member.app.id);
         }

@@ -445,3 +445,30 @@ fn another_team_can_neither_scale_the_old_version_at_a_gate_nor_take_its_routes(
         );
     }
 }
+
+#[test]
+fn the_old_version_is_launched_only_if_the_author_of_the_newest_may_run_it() {
+    let put_as = |cluster: &mut Fixture, principal: &str, body: Value| {
+        let cx = Context {
+            rights: &job_engine::Principal(principal),
+            ..context(cluster.now, WallTime(cluster.now.0))
+        };
+        let request = Request::UpdateApp(id("web"), body, UpdateMode::Merge);
+        cluster.submit_with(&request, cx).unwrap();
+        cluster.settle();
+    };
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.barred_from_secrets.insert("shop".to_owned());
+    let old =
+        json!({"instances": 2, "env": {"P": {"secret": "p"}}, "secrets": {"p": {"source": "db"}}});
+    put_as(&mut cluster, "admin", app(old));
+    let new = json!({"cmd": "new", "env": {}, "secrets": {}, "canary": {}});
+    put_as(&mut cluster, "shop", new);
+    put_as(&mut cluster, "shop", json!({"instances": 3}));
+    assert_eq!(commands(&cluster, "web"), ["new", "serve", "serve"]);
+    put_as(&mut cluster, "admin", json!({"instances": 3}));
+    assert_eq!(
+        commands(&cluster, "web"),
+        ["new", "serve", "serve", "serve"]
+    );
+}
