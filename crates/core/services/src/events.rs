@@ -124,7 +124,7 @@ pub fn newest_of_each_app(catalog: &Catalog) -> Vec<StreamEvent> {
             service.instances().max_by_key(|it| it.reported_at),
             service.definition(),
         ) {
-            (Some(instance), _) => events.add_status_update(instance, instance.state()),
+            (Some(instance), _) => events.add_status_update(instance, instance.listed_state()),
             (None, Some(definition)) => events.add_api_post(definition),
             (None, None) => events.add_app_terminated(&service.id),
         }

@@ -133,6 +133,21 @@ impl Instance {
         }
     }
 
+    /// Whether it runs, and its readiness check has not passed yet or fails. Without a status that is not known.
+    pub(crate) fn is_unready(&self) -> bool {
+        self.state() == TaskState::Running && !self.ready && !self.task.status.is_empty()
+    }
+
+    /// Its state in `/v2`, where an instance that is not ready is still starting. Only that keeps load balancers away
+    /// from it: marathon-lb reads no results of readiness checks, and Traefik only during a deployment.
+    pub(crate) fn listed_state(&self) -> TaskState {
+        if self.is_unready() {
+            TaskState::Starting
+        } else {
+            self.state()
+        }
+    }
+
     /// Returns when the instance first reached this state.
     #[must_use]
     pub fn time_of_state(&self, state: TaskState) -> Option<WallTime> {

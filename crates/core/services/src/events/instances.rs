@@ -12,20 +12,20 @@ use crate::{Instance, view};
 impl EventCollector<'_> {
     /// Adds the events for a change of an instance's state, readiness or health.
     pub(super) fn add_instance_change(&mut self, old: Option<&Instance>, new: &Instance) {
-        if old.is_none_or(|old| old.state() != new.state()) {
-            self.add_state_change(new, new.state());
+        if old.is_none_or(|old| old.listed_state() != new.listed_state()) {
+            self.add_state_change(new, new.listed_state());
         } else if old.is_some_and(|old| old.ready != new.ready) {
-            self.add_status_update(new, new.state());
+            self.add_status_update(new, new.listed_state());
         }
         // The result of a check is in the status update, which the masters may get later than the state of the task.
         let is_new_status = old.is_none_or(|old| old.task.task_seq != new.task.task_seq);
         if is_new_status {
             self.add_failed_health_check(new);
         }
-        let has_health_changed = old.and_then(|it| it.healthy) != new.healthy;
+        let has_health_changed = old.and_then(announced_health) != announced_health(new);
         if has_health_changed
             && new.state() == TaskState::Running
-            && let Some(alive) = new.healthy
+            && let Some(alive) = announced_health(new)
         {
             self.add_health_change(new, alive);
         }
@@ -128,5 +128,14 @@ impl EventCollector<'_> {
             ip_addresses: view::task::addresses(instance),
         };
         self.add("status_update_event", [instance.app()], fields);
+    }
+}
+
+/// The health that events report. Clients add an instance to a load balancer when it becomes healthy, so that is not
+/// announced until it is ready.
+fn announced_health(instance: &Instance) -> Option<bool> {
+    match instance.healthy {
+        Some(true) if instance.is_unready() => None,
+        health => health,
     }
 }

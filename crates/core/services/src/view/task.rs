@@ -15,10 +15,10 @@ use crate::{Catalog, Definition, Deployment, Instance, PathId, Service};
 /// The tasks of an app. An instance that has volumes and no task is listed as finished, as in Marathon.
 pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     let definition = service.definition().map(|it| &**it);
-    let shows_unready_as_starting = needs_readiness_in_state(service);
+    let starts_until_serving = starts_until_serving(service);
     let tasks = service.instances().map(move |instance| {
         let mut json = task(instance, definition);
-        if shows_unready_as_starting && is_running_but_unready(service, instance) {
+        if starts_until_serving && awaits_traffic(service, instance) {
             json["state"] = TaskState::Starting.name().into();
         }
         json
@@ -30,13 +30,12 @@ pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     )
 }
 
-/// Whether an instance that is not ready must be listed as starting, so that proxies send it no traffic.
+/// Whether a ready instance is also listed as starting until its first health check and its warm-up are over, so that
+/// proxies send it no traffic.
 ///
-/// Traefik reads the results of readiness checks only during a deployment (`pkg/provider/marathon/readiness.go`).
-/// Autoscaling and drains launch instances outside deployments, so only the state can tell Traefik to wait.
-///
-/// An app with a shutdown delay needs this too: its new instances get time to warm up even without checks.
-fn needs_readiness_in_state(service: &Service) -> bool {
+/// Autoscaling and drains launch instances while the app is under load. With a shutdown delay, new instances get time to
+/// warm up even without checks.
+fn starts_until_serving(service: &Service) -> bool {
     let definition = service.definition();
     definition
         .is_some_and(|it| it.app.autoscale.is_some() || it.app.shutdown_delay_seconds.is_some())
@@ -44,7 +43,7 @@ fn needs_readiness_in_state(service: &Service) -> bool {
 }
 
 /// An unhealthy instance does not count: its JSON already shows the failed health check.
-fn is_running_but_unready(service: &Service, instance: &Instance) -> bool {
+fn awaits_traffic(service: &Service, instance: &Instance) -> bool {
     instance.state() == TaskState::Running
         && !service.takes_traffic(instance)
         && instance.healthy != Some(false)
@@ -122,7 +121,7 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
         id: instance.id().as_str().into(),
         app_id: instance.app().as_str().into(),
         version: instance.version(),
-        state: instance.state().name().into(),
+        state: instance.listed_state().name().into(),
         role: (&*instance.task.role).into(),
         slave_id: instance.task.agent.as_str().into(),
         host: instance.hostname().into(),

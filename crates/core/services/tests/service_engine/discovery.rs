@@ -3,7 +3,7 @@
 use regency_api::endpoints::{EndpointList, Vip};
 use regency_endpoints::{Snapshot, port_writes};
 use regency_scripted::service_engine::stable_ports;
-use regency_services::view;
+use regency_services::{events, view};
 
 use super::rollouts::{published_routes, step_before_deploy};
 use super::volumes::problem_kinds;
@@ -182,6 +182,67 @@ fn a_successor_without_checks_takes_traffic_after_its_warm_up() {
         (n_serving(&mut cluster), cluster.tasks("web").len()),
         (1, 1)
     );
+}
+
+#[test]
+fn load_balancers_are_offered_an_instance_only_while_it_is_ready() {
+    // Returns the events of a healthy task whose readiness check got this response.
+    let report = |cluster: &mut Fixture, task: &model::Task, code: u32| {
+        let mut status = TaskStatus {
+            healthy: Some(true),
+            ..TaskStatus::default()
+        };
+        let check = status.check_status.get_or_insert_default();
+        check.http.get_or_insert_default().status_code = Some(code);
+        let before = cluster.catalog.clone();
+        cluster.report_status(task, TaskState::Running, &status);
+        let events = events::between(&before, &cluster.catalog).into_iter();
+        // The agent sends its next status only after the engine has acknowledged this one.
+        cluster.run();
+        events.map(|it| it.data).collect::<String>()
+    };
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put(
+        "web",
+        app(json!({"portDefinitions": [{"name": "http"}], "readinessChecks": [{"portName": "http"}]})),
+    );
+    cluster.run();
+    let first = cluster.tasks("web").remove(0);
+    report(&mut cluster, &first, 200);
+    cluster.pass(5_000);
+    cluster.report(&first, TaskState::Killed, None);
+    cluster.run();
+    cluster.pass(60_000);
+    let replacement = cluster.tasks("web").pop().unwrap();
+    assert!(replacement.key != first.key && !cluster.is_deploying());
+
+    for (code, state) in [
+        (503, "TASK_STARTING"),
+        (200, "TASK_RUNNING"),
+        (503, "TASK_STARTING"),
+    ] {
+        let is_ready = code == 200;
+        let stream = report(&mut cluster, &replacement, code);
+        assert!(stream.contains(state), "{stream}");
+        for offer in [
+            "TASK_RUNNING",
+            r#""condition":"Running""#,
+            r#""alive":true"#,
+        ] {
+            assert_eq!(stream.contains(offer), is_ready, "{offer}: {stream}");
+        }
+        let resumed = events::newest_of_each_app(&cluster.catalog);
+        assert!(resumed[0].data.contains(state), "{resumed:?}");
+        let (web, definition) = cluster.catalog.app(&id("web"), &Unrestricted).unwrap();
+        let states: Vec<_> = view::task::app_tasks(web)
+            .map(|mut it| it["state"].take())
+            .collect();
+        assert_eq!(states, [state]);
+        assert_eq!(
+            view::task::endpoints(web, definition).contains("\ta:"),
+            is_ready
+        );
+    }
 }
 
 #[test]

@@ -31,8 +31,9 @@ pub(super) fn rows(definition: &Value) -> Vec<(&'static str, String)> {
         ("sidecars", names(&app.sidecars)),
     ];
     let mut tasks = definition["tasks"].as_array().into_iter().flatten();
+    // An instance that runs and is not ready is listed as starting too, but has a start time.
     if let Some(first) = app.init.first()
-        && tasks.any(|task| task["state"] == "TASK_STARTING")
+        && tasks.any(|task| task["state"] == "TASK_STARTING" && task["startedAt"].is_null())
     {
         let hint = format!(
             "init steps run before the command; 'regency logs --member {} {}' shows the output of the first",
@@ -52,12 +53,19 @@ mod tests {
 
     #[test]
     fn a_starting_instance_points_to_the_output_of_its_init_steps() {
-        for (state, expected) in [("TASK_STARTING", true), ("TASK_RUNNING", false)] {
-            let app = json!({"id": "/w", "init": [{"name": "wait"}], "tasks": [{"state": state}]});
+        for (task, expected) in [
+            (json!({"state": "TASK_STARTING"}), true),
+            (
+                json!({"state": "TASK_STARTING", "startedAt": "2026-01-01T00:00:00.000Z"}),
+                false,
+            ),
+            (json!({"state": "TASK_RUNNING"}), false),
+        ] {
+            let app = json!({"id": "/w", "init": [{"name": "wait"}], "tasks": [task]});
             let has_hint = rows(&app)
                 .iter()
                 .any(|(_, text)| text.contains("--member wait"));
-            assert_eq!(has_hint, expected, "{state}");
+            assert_eq!(has_hint, expected, "{task}");
         }
     }
 
