@@ -24,11 +24,10 @@ MANGLED = (
 
 
 class Differences:
-    def __init__(self, ours: set[Observation], theirs: set[Observation], unhealthy: Json, leader: str) -> None:
+    def __init__(self, ours: set[Observation], theirs: set[Observation], unhealthy: Json) -> None:
         self.ours = ours
         self.theirs = theirs
         self.unhealthy = unhealthy
-        self.leader_ip, self.leader_port = leader.split(":")
         self.our_names = {it.name for it in ours if it.source == "axfr"}
         self.their_names = {it.name for it in theirs if it.source == "axfr"}
 
@@ -61,9 +60,6 @@ class Differences:
     def extra_record(self, it: Observation) -> Optional[str]:
         if it.name.startswith("_portless.") and ".slave." not in it.name:
             return "discovery info without ports"
-        builtin = re.fullmatch(r"(?:_framework\._tcp\.)?((?:marathon|metronome)\.mesos\.)", it.name)
-        if builtin and it.value in (self.leader_ip, f"{builtin[1]}:{self.leader_port}"):
-            return "`marathon.mesos` and `_framework._tcp.marathon.mesos`; other built-in frameworks"
         name, value = (text.replace("cache.hot", "Cache.Hot") for text in (it.name, it.value))
         if "Cache.Hot" in name and Observation("axfr", name, it.kind, value) in self.theirs:
             return "discovery name with capitals"

@@ -77,7 +77,7 @@ def compare(testbed: Testbed) -> None:
         row(source, len(records & ours & theirs), len(records - theirs), len(records - ours))
         assert records & ours & theirs, f"no equal records in {source}"
 
-    differences = Differences(ours, theirs, unhealthy, testbed.leader())
+    differences = Differences(ours, theirs, unhealthy)
     topics = {it: differences.topic(it) for it in sorted(ours ^ theirs)}
     header("topic in the manual", "differences")
     for topic, count in Counter(filter(None, topics.values())).items():

@@ -1,14 +1,17 @@
 //! JSON of `/frameworks`, and of frameworks within other legacy responses.
 
+use std::net::SocketAddrV4;
+
 use prost::Message;
-use regency_state::State;
 use regency_state::model::{Framework, Task};
+use regency_state::{MasterInfo, State};
 use regency_types::{TaskState, WallTime};
 use regency_wire::json::AsJson;
 use regency_wire::legacy::ResourceTotals;
 use regency_wire::v1::resource::AllocationInfo;
 use regency_wire::v1::scheduler::OfferConstraints;
 use regency_wire::v1::{FrameworkInfo, Label};
+use regency_workload::framework::is_builtin_id;
 use serde::Serialize;
 
 use super::LazyList;
@@ -39,6 +42,8 @@ pub fn frameworks<'a>(view: &'a View<'a>, framework_id: Option<&'a str>) -> impl
 pub(super) struct FrameworkShort<'a> {
     id: &'a str,
     name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pid: Option<String>,
     used_resources: ResourceTotals,
     offered_resources: ResourceTotals,
     capabilities: Vec<&'static str>,
@@ -53,13 +58,26 @@ pub(super) struct FrameworkShort<'a> {
 }
 
 impl<'a> FrameworkShort<'a> {
+    /// Describes a framework that has not ended. A built-in one has the address of the leader, in which it runs.
     pub(super) fn new(view: &View<'_>, framework: &'a Framework) -> Self {
+        let mut short = Self::from_record(view, framework);
+        if let Some(term) = view.state.term()
+            && is_builtin_id(framework.id.as_str())
+        {
+            short.hostname.clone_from(&term.master.hostname);
+            short.pid = scheduler_pid(&term.master);
+        }
+        short
+    }
+
+    fn from_record(view: &View<'_>, framework: &'a Framework) -> Self {
         let info = FrameworkInfo::decode(framework.spec.info.clone()).unwrap_or_default();
         let usage = ResourceUsage::for_framework(view.state, framework);
         let connected = view.is_connected(framework);
         Self {
             id: framework.id.as_str(),
             name: &framework.spec.name,
+            pid: None,
             used_resources: ResourceTotals(total(&usage.used)),
             offered_resources: ResourceTotals(total(&usage.offered)),
             capabilities: info
@@ -81,9 +99,16 @@ impl<'a> FrameworkShort<'a> {
         Self {
             active: false,
             connected: false,
-            ..Self::new(view, framework)
+            ..Self::from_record(view, framework)
         }
     }
+}
+
+/// The pid of a scheduler in this master, from which Mesos-DNS takes an address and a port. `None` unless the master has
+/// an IPv4 address, as pids of Mesos do: a client that cannot parse one may reject the whole response.
+fn scheduler_pid(master: &MasterInfo) -> Option<String> {
+    let address: SocketAddrV4 = master.http.parse().ok()?;
+    Some(format!("scheduler@{address}"))
 }
 
 /// A framework in `/frameworks` and `/state`. The type parameters are lists that are built while they are written.
@@ -246,4 +271,61 @@ pub(super) fn completed_frameworks_json<'a>(
             .filter(move |ended| id.is_none_or(|id| ended.framework.id.as_str() == id))
             .map(move |ended| full_framework_json(view, &ended.framework, Some(ended.unregistered)))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_state::model::Capabilities;
+    use regency_state::{BeginTerm, Command};
+    use regency_types::{ClusterId, Term};
+    use regency_workload::framework::{JOBS, SERVICES};
+    use serde_json::json;
+
+    use super::*;
+    use crate::query::LocalState;
+    use crate::query::fixture::{Cluster, identity};
+
+    #[test]
+    fn built_in_frameworks_have_the_address_of_the_current_leader() {
+        let mut cluster = Cluster::new();
+        let outside = cluster.subscribe("eng", Capabilities::default());
+        let builtin = [SERVICES, JOBS].map(|it| {
+            let id = it.id(&cluster.state);
+            cluster.subscribe_as(Some(id), "eng", Capabilities::default())
+        });
+        for (term, hostname, http, pid) in [
+            (
+                2,
+                "m2.example",
+                "10.0.0.2:5050",
+                Some("scheduler@10.0.0.2:5050"),
+            ),
+            (3, "m3.example", "[fd00::3]:5050", None),
+        ] {
+            let master = MasterInfo {
+                hostname: hostname.into(),
+                http: http.into(),
+                ..cluster.state.term().expect("a term").master.clone()
+            };
+            cluster.ok(Command::BeginTerm(BeginTerm {
+                cluster: ClusterId(7),
+                term: Term(term),
+                master,
+            }));
+            let view = View {
+                state: &cluster.state,
+                local: &LocalState::default(),
+                identity: &identity(),
+            };
+            let address = |id: &str| {
+                let response = json!(frameworks(&view, Some(id)));
+                let framework = &response["frameworks"][0];
+                json!([framework["hostname"], framework["pid"]])
+            };
+            for id in &builtin {
+                assert_eq!(address(id.as_str()), json!([hostname, pid]));
+            }
+            assert_eq!(address(outside.as_str()), json!(["client.example", null]));
+        }
+    }
 }
