@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use regency_resources::{Quantities, Resources, Sign};
 use regency_state::model::Task;
 use regency_state::quota_amounts;
-use regency_types::{ClusterTime, DurationMs};
+use regency_types::{AgentId, ClusterTime, DurationMs};
 
 use super::bookings::change_amounts;
 use super::{Cluster, NodeIndex, PoolName};
@@ -65,6 +65,8 @@ pub(crate) struct Attempts<'a> {
     pub(crate) timeouts: BTreeMap<NodeIndex, Vec<(ClusterTime, &'a Resources)>>,
     /// The sum of what runs have on nodes in use, as far as it counts against quotas.
     pub(super) on_nodes: Quantities,
+    /// The attempts of preemptible runs on each agent, also on those that take no tasks.
+    preemptible_by_agent: BTreeMap<&'a AgentId, Vec<&'a Task>>,
 }
 
 impl<'a> Cluster<'a> {
@@ -152,6 +154,10 @@ impl<'a> Cluster<'a> {
             self.count_as_ending(task);
             return;
         }
+        if run.is_preemptible {
+            let by_agent = &mut self.attempts.preemptible_by_agent;
+            by_agent.entry(&task.agent).or_default().push(task);
+        }
         let Some(node_index) = node_index else {
             // The agent takes no tasks, so neither a preemption nor a timeout would make room there.
             return;
@@ -171,6 +177,26 @@ impl<'a> Cluster<'a> {
         self.account_mut(pool)
             .preemptible
             .add_all(&quota_amounts(resources));
+    }
+
+    /// Undoes [`Self::count_as_preemptible`].
+    pub(crate) fn undo_count_as_preemptible(&mut self, pool: PoolName<'a>, resources: &Resources) {
+        let preemptible = &mut self.account_mut(pool).preemptible;
+        change_amounts(preemptible, Sign::Minus, &quota_amounts(resources));
+    }
+
+    /// Follows a node into use or out of it: a lender can take room back only on a node in use.
+    pub(super) fn change_preemptible_use_on(&mut self, sign: Sign, node_index: NodeIndex) {
+        let agent = self.nodes[node_index].agent;
+        let tasks = self.attempts.preemptible_by_agent.get(&agent.id).cloned();
+        for task in tasks.unwrap_or_default() {
+            let account = self.account_mut(PoolName::from_role(&task.role));
+            change_amounts(
+                &mut account.preemptible,
+                sign,
+                &quota_amounts(&task.resources),
+            );
+        }
     }
 
     /// Frees the room of victims in the model. Repeating it is harmless.

@@ -67,6 +67,7 @@ impl Cluster<'_> {
                 sign,
                 &node.unclaimed_room(Horizon::Soon),
             );
+            self.change_preemptible_use_on(sign, node_index);
         }
     }
 }

@@ -7,13 +7,14 @@
 //! A *shape* is what one task needs of an agent. A *gang* is a set of tasks that must start together.
 //! A *pool* is a top-level role, which may have guaranteed resources and a limit.
 
+mod guarantees;
 mod placement;
 mod preview;
 
 use regency_resources::Resources;
 use regency_state::model::Task;
 
-use crate::cluster::{Cluster, Node, NodeIndex, QuotaConsumer, VictimIndex};
+use crate::cluster::{Cluster, Node, NodeIndex, PoolName, QuotaConsumer};
 use crate::owner::Owner;
 use crate::shape::Shape;
 
@@ -37,6 +38,8 @@ enum TrialChange<'a> {
     Toggled(NodeIndex),
     /// A task got these resources on the node with this index.
     Placed(QuotaConsumer<'a>, NodeIndex, Resources),
+    /// These resources of a placed task were counted as preemptible.
+    CountedAsPreemptible(PoolName<'a>, Resources),
     /// The resources of this task were freed.
     Vacated(&'a Task),
 }
@@ -116,18 +119,6 @@ impl<'a> Trial<'a> {
         self.undo_log.push(TrialChange::Vacated(task));
     }
 
-    /// Counts the tasks or gangs that would be preempted on behalf of frameworks that are not built in.
-    ///
-    /// When such a framework wants offers, the planner preempts jobs until the resources guaranteed to its pool are
-    /// free. The scaler compares this count with and without an agent before it removes that agent.
-    pub fn n_victims_of_frameworks(&mut self) -> usize {
-        let kills = self.cluster.preempt_for_frameworks();
-        let victims: Vec<VictimIndex> = kills.into_iter().map(|(victim, _)| victim).collect();
-        // Choosing the victims has booked them as killed. This takes that back.
-        self.cluster.undo_kills(&victims);
-        victims.len()
-    }
-
     /// Keeps the changes of `change` only if it succeeds.
     ///
     /// # Errors
@@ -157,6 +148,9 @@ impl<'a> Trial<'a> {
         match change {
             TrialChange::Toggled(node_index) => {
                 cluster.set_in_use(node_index, !cluster.nodes[node_index].is_in_use)
+            }
+            TrialChange::CountedAsPreemptible(pool, resources) => {
+                cluster.undo_count_as_preemptible(pool, &resources)
             }
             TrialChange::Vacated(task) => cluster.count_as_running(task),
             TrialChange::Placed(consumer, node_index, resources) => {

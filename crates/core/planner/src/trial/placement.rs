@@ -177,6 +177,11 @@ impl<'a> Trial<'a> {
         node.n_placed += 1;
         shape.record_placed_task(node.agent, node.host, &resources);
         self.cluster.count_as_used(consumer, node_index, &resources);
+        if tasks.may_borrow_guarantees {
+            self.cluster.count_as_preemptible(consumer.pool, &resources);
+            let change = TrialChange::CountedAsPreemptible(consumer.pool, resources.clone());
+            self.undo_log.push(change);
+        }
         self.undo_log
             .push(TrialChange::Placed(consumer, node_index, resources));
         Ok(())

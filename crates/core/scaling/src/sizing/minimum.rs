@@ -9,7 +9,9 @@
 //! could be requested. Taking such a node into use makes the scaler keep that agent, or request that machine.
 
 use regency_planner::{Node, NodeKind, PendingTasks, Trial};
+use regency_resources::Quantities;
 
+use super::guarantees::uncovered_resources_of;
 use super::{GroupSizer, count_spare_nodes, fits_empty_agent};
 use crate::document::Group;
 use crate::name::{GroupName, MachineName};
@@ -51,13 +53,15 @@ impl GroupSizer<'_, '_> {
 
     /// Returns the machine requests of a group that the scaler should cancel: those whose creation has failed, and that
     /// are needed neither for the minimum nor as spare agents. Nothing is cancelled while work waits for a machine, or
-    /// while one of `tasks_without_room` would fit on a new machine of this group.
+    /// while one of `tasks_without_room` would fit on a new machine of this group. The same holds for the
+    /// `uncovered_guarantees`, which are those from before any machine was added for them.
     pub(super) fn needless_requests(
         &self,
         trial: &Trial<'_>,
         name: &GroupName,
         group: &Group,
         tasks_without_room: &[&PendingTasks<'_>],
+        uncovered_guarantees: &Quantities,
     ) -> Vec<MachineName> {
         let members = self
             .snapshot
@@ -79,7 +83,10 @@ impl GroupSizer<'_, '_> {
         let could_serve_waiting_work = tasks_without_room
             .iter()
             .any(|tasks| fits_empty_agent(tasks, &agent, &host));
-        if could_serve_waiting_work {
+        let could_cover_guarantees = uncovered_resources_of(&agent, uncovered_guarantees)
+            .next()
+            .is_some();
+        if could_serve_waiting_work || could_cover_guarantees {
             return Vec::new();
         }
         let n_below_minimum = (group.min as usize).saturating_sub(not_failed.len());

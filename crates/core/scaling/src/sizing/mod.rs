@@ -6,12 +6,15 @@
 //!    (`potential_agents`).
 //! 2. It places the waiting tasks (`placement`), and says why some get no machine (`unserved`).
 //! 3. It fills each group up to its minimum and its *spare* agents, which are kept empty and ready (`minimum`).
+//! 4. It adds the machines that the unused guarantees of pools need (`guarantees`).
 //!    New machines that the trial now uses are requested, and leaving agents that it uses stay.
-//! 4. It takes each underused agent out. If its app instances fit elsewhere, the agent may leave (`removal`).
+//! 5. It takes each underused agent out. If its app instances and the guarantees fit elsewhere, the agent may leave
+//!    (`removal`).
 //!
 //! A *claim* keeps room on agents for one app or job, which may still be waiting for that room to become free.
 //! A waiting claim is *stuck* if its tasks find no room even with new machines.
 
+mod guarantees;
 mod minimum;
 mod placement;
 mod potential_agents;
@@ -111,11 +114,16 @@ impl GroupSizer<'_, '_> {
             .collect();
         for (name, group) in &self.snapshot.groups {
             self.add_minimum_and_spares(&mut trial, name, group);
+        }
+        let uncovered_guarantees = trial.uncovered_guarantees();
+        self.add_machines_for_guarantees(&mut trial);
+        for (name, group) in &self.snapshot.groups {
             plan.requests_to_cancel.extend(self.needless_requests(
                 &trial,
                 name,
                 group,
                 &tasks_without_room,
+                &uncovered_guarantees,
             ));
         }
         plan.add_growth(&trial);

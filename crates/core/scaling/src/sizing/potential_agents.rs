@@ -38,6 +38,7 @@ impl<'a> GroupSizer<'a, '_> {
         let gang_sizes = self.inputs.pending.iter().map(|tasks| tasks.gang_size);
         let new_machines_max = gang_sizes.fold(NEW_MACHINES_PER_ROUND_MAX, usize::max);
         let may_grow = !self.inputs.pending.is_empty()
+            || self.has_guarantees()
             || groups
                 .iter()
                 .any(|(name, group)| self.may_need_machines(name, group));

@@ -30,8 +30,8 @@ pub(super) enum RemovalObstacle {
     /// The trial has reached its limit of computation, so it is unknown whether the instances fit elsewhere.
     #[error("too much else waits to try its instances elsewhere")]
     TrialBudget,
-    #[error("without it, jobs would be preempted for the guarantee of a framework")]
-    FrameworkGuarantee,
+    #[error("its room is kept for the guarantee of a pool")]
+    Guarantee,
     #[error("too few spare agents would be left")]
     SpareAgents,
 }
@@ -51,8 +51,7 @@ impl<'a> GroupSizer<'a, '_> {
         'a: 't,
     {
         let n_spares_before = self.n_wanted_spares_present(trial);
-        // Victims are the jobs that would be preempted for the guarantees of outside frameworks.
-        let n_victims_before = trial.n_victims_of_frameworks();
+        let uncovered_before = trial.uncovered_guarantees();
         if let Some(node_index) = node_index {
             trial.set_in_use(node_index, false);
         }
@@ -71,8 +70,8 @@ impl<'a> GroupSizer<'a, '_> {
         if is_group_above_max {
             return Ok(());
         }
-        if trial.n_victims_of_frameworks() > n_victims_before {
-            return Err(RemovalObstacle::FrameworkGuarantee);
+        if !uncovered_before.contains(&trial.uncovered_guarantees_without(agent)) {
+            return Err(RemovalObstacle::Guarantee);
         }
         // The agent may itself be one of the empty agents that its group keeps ready.
         if self.n_wanted_spares_present(trial) != n_spares_before {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod day;
+mod guarantees;
 mod orphans;
 mod rules;
 mod unreadable;
