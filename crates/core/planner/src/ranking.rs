@@ -73,6 +73,14 @@ impl NodeRank {
             },
         }
     }
+
+    /// The rank without its last rule, the number of tasks on the node.
+    pub(crate) const fn without_crowding(self) -> Self {
+        Self {
+            crowding: Crowding::Permanent(0),
+            ..self
+        }
+    }
 }
 
 /// Why a node does not get a task.

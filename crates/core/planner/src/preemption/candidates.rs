@@ -2,7 +2,8 @@
 //! *demand* (the tasks that an app or run lacks). The *scarce* resources are those that the demand lacks.
 //!
 //! A victim is a candidate if the demand outranks it and no guarantee protects it. First go those
-//! whose pool keeps its guarantee without them, then the lowest priority, then the youngest.
+//! whose pool keeps its guarantee without them, then the lowest priority, then the youngest. `node_ranking` may put the
+//! victims on better agents before the youngest.
 
 use std::cmp::Reverse;
 
@@ -12,7 +13,7 @@ use crate::cluster::{Cluster, PoolName, VictimIndex};
 /// The place of a victim in the order of preemption. The fields are compared in order, and the
 /// lowest rank is killed first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct VictimRank {
+pub(super) struct VictimRank {
     /// Its kill would leave another pool below its guarantee.
     breaks_guarantee: bool,
     pool_priority: u32,
@@ -135,20 +136,27 @@ impl Cluster<'_> {
             .filter(|index| !victims[*index].counts_as_killed && is_eligible(*index))
             .collect();
         candidates.sort_by_cached_key(|index| {
-            let victim = &victims[*index];
-            let account = self.account(victim.pool);
-            let rank = VictimRank {
-                breaks_guarantee: victim.pool != for_pool
-                    && self.is_below_guarantee_without(*index, scarce),
-                pool_priority: account.policy.priority,
-                is_in_own_pool: victim.pool == for_pool,
-                run_priority: victim.priority,
-            };
             // Generations number the launches. A victim has at least one task, and the first stands for a gang.
-            let youngest_first = Reverse(victim.tasks[0].generation);
-            (rank, youngest_first)
+            let youngest_first = Reverse(victims[*index].tasks[0].generation);
+            (self.victim_rank(*index, for_pool, scarce), youngest_first)
         });
         candidates
+    }
+
+    pub(super) fn victim_rank(
+        &self,
+        index: VictimIndex,
+        for_pool: PoolName<'_>,
+        scarce: &[String],
+    ) -> VictimRank {
+        let victim = &self.attempts.victims[index];
+        VictimRank {
+            breaks_guarantee: victim.pool != for_pool
+                && self.is_below_guarantee_without(index, scarce),
+            pool_priority: self.account(victim.pool).policy.priority,
+            is_in_own_pool: victim.pool == for_pool,
+            run_priority: victim.priority,
+        }
     }
 
     /// The rule that allows the kill of a victim, in words that follow the name of the app or run

@@ -10,10 +10,12 @@
 //! | `scarcity` | which resources are scarce |
 //! | `candidates` | which victims may be killed, and in which order |
 //! | `search` | which of those candidates a request needs |
+//! | `node_ranking` | which of equal candidates free the best agents |
 //! | `for_quotas` | preemption for a lowered limit, or for the guarantee of a framework |
 
 mod candidates;
 mod for_quotas;
+mod node_ranking;
 mod scarcity;
 mod search;
 
@@ -141,12 +143,7 @@ impl<'a> Cluster<'a> {
             ..rules
         };
         let (victims, placement) =
-            self.choose_sparing_guarantees(&candidates, scarce, request, justified_rules)?;
-        // Choosing has counted the victims as killed, but the caller may prefer another set.
-        self.undo_kills(&victims);
-        if !self.kills_fit_one_log_entry(&victims) {
-            return None;
-        }
+            self.choose_on_best_nodes(&candidates, scarce, request, justified_rules)?;
         Some(VictimSet {
             justification,
             victims,
