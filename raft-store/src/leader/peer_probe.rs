@@ -140,7 +140,7 @@ impl PeerProbe {
             .retain(|node| others.keys().any(|other| other.node == *node));
     }
 
-    /// Drops the mismatched settings and the addresses of masters that have left the cluster.
+    /// Drops the mismatched settings, addresses and directories of masters that have left the cluster.
     fn forget_former_members(&self, others: &BTreeMap<Member, MemberInfo>) {
         let former_members = self.mismatches.timing.remove_former_members(others);
         for node in former_members {
@@ -154,6 +154,8 @@ impl PeerProbe {
             .peers
             .addresses
             .retain(|member| *member == self.own || others.contains_key(member));
+        let directories = &self.networks.peers.directories;
+        directories.retain(|node| others.keys().any(|other| other.node == node));
     }
 
     async fn probe_and_record(&self, member: Member, info: &MemberInfo) {
@@ -218,6 +220,8 @@ impl PeerProbe {
     ) -> Result<proto::IdentifyResponse, RequestError> {
         let sent_at = Instant::now();
         let response = identify(&self.networks.peers, self.own, address, PROBE_TIMEOUT).await?;
+        let directories = &self.networks.peers.directories;
+        directories.note_response(member.node, &response);
         verify_responder(member, &response)?;
         self.record_round_trip(member.node, address, sent_at.elapsed());
         Ok(response)

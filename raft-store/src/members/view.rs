@@ -129,6 +129,7 @@ impl Consensus {
                 time_since_response(&metrics, *node)
             };
             let lag = entries_behind(&metrics, *node);
+            let is_alive = last_contact.is_some_and(|age| age <= silence_max);
             MemberView {
                 node: NodeId(*node),
                 incarnation: info.incarnation,
@@ -138,10 +139,10 @@ impl Consensus {
                 agent: info.agent.clone(),
                 voter: voters.contains(node),
                 promote: info.promote,
-                alive: leads.then(|| last_contact.is_some_and(|age| age <= silence_max)),
+                alive: leads.then_some(is_alive),
                 lag_entries: if is_this_leader { Some(0) } else { lag },
                 last_contact,
-                fault: self.fault(*node, info).filter(|_| leads),
+                fault: self.fault(*node, info, is_alive).filter(|_| leads),
             }
         };
         let members = Members {
@@ -161,11 +162,20 @@ impl Consensus {
         self.peers().high_water.confirmed_index(node)
     }
 
-    fn fault(&self, node: u64, info: &MemberInfo) -> Option<MemberFault> {
+    fn fault(&self, node: u64, info: &MemberInfo, is_alive: bool) -> Option<MemberFault> {
         let member = Member {
             node: NodeId(node),
             incarnation: info.incarnation,
         };
+        // A stranger with the same node id must not discredit a member that replicates.
+        if !is_alive
+            && self
+                .peers()
+                .directories
+                .differs_from(member, self.cluster_id())
+        {
+            return Some(MemberFault::LostDirectory);
+        }
         if self.peers().high_water.rollback_of(member).is_some() {
             return Some(MemberFault::RolledBack);
         }

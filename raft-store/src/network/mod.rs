@@ -8,6 +8,7 @@ mod append_backoff;
 mod append_pacing;
 mod appends;
 mod client;
+mod directories;
 mod gate;
 mod high_water;
 mod high_water_format;

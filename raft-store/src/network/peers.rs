@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use super::addresses::{AddressBook, MisconfiguredPeer};
+use super::directories::SeenDirectories;
 use super::high_water::HighWaterMarks;
 use crate::config::PeerSpec;
 use crate::leadership::MasterAddress;
@@ -56,6 +57,8 @@ pub(crate) struct Peers {
     channels: Mutex<HashMap<ChannelKey, PooledChannel>>,
     /// The addresses at which members have responded (were *found*). They may differ from the configured ones.
     pub(crate) addresses: AddressBook,
+    /// The data directory with which each member was last seen.
+    pub(crate) directories: SeenDirectories,
     /// How far each member is known to have acknowledged the log, to detect one that has lost entries.
     pub(crate) high_water: HighWaterMarks,
     /// The wall clock times and notices that masters send each other, for display to operators.
@@ -85,6 +88,7 @@ impl Peers {
             runtime: Handle::current(),
             channels: Mutex::default(),
             addresses: AddressBook::default(),
+            directories: SeenDirectories::default(),
             high_water: HighWaterMarks::default(),
             reports: super::reports::ProcessReports::default(),
             because_of_disk: AtomicBool::new(false),

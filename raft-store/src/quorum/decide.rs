@@ -36,6 +36,8 @@ pub enum MemberFault {
     DiskFull,
     /// Its data directory was rolled back to an older copy, and it is refused like one that lost it.
     RolledBack,
+    /// It is not alive, and a master was started under its node id with an empty or another data directory.
+    LostDirectory,
 }
 
 impl MemberState {

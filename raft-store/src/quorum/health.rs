@@ -98,6 +98,9 @@ fn unhealthy_reason(member: &MemberState, lag_entries_max: u64) -> Option<Member
     if member.fault == Some(MemberFault::RolledBack) {
         return Some(MemberProblem::RolledBack);
     }
+    if member.fault == Some(MemberFault::LostDirectory) {
+        return Some(MemberProblem::LostDirectory);
+    }
     if !member.alive {
         return Some(MemberProblem::Unreachable);
     }
@@ -118,6 +121,12 @@ fn problem(member: &MemberState, lag_entries_max: u64) -> Option<String> {
         return Some(format!(
             "the data directory of node {node} was rolled back to an older copy, and it counts as lost; \
              replace it"
+        ));
+    }
+    if member.fault == Some(MemberFault::LostDirectory) {
+        return Some(format!(
+            "node {node} has lost its data directory: it was started with an empty or another one, and is \
+             refused; put the old one back, or replace it by a master with a new id ('regency members replace')"
         ));
     }
     if !member.alive {

@@ -7,6 +7,8 @@ use std::fmt;
 pub enum MemberProblem {
     /// Its data directory was rolled back to an older copy.
     RolledBack,
+    /// It was started with an empty or another data directory.
+    LostDirectory,
     /// It does not answer.
     Unreachable,
     /// It takes no entries.
@@ -26,7 +28,7 @@ impl MemberProblem {
         let [rolled_back, unreachable, disk_full, behind] = Self::LABELS;
         match self {
             Self::RolledBack => rolled_back,
-            Self::Unreachable => unreachable,
+            Self::LostDirectory | Self::Unreachable => unreachable,
             Self::DiskFull => disk_full,
             Self::Empty | Self::Behind(_) => behind,
         }
@@ -37,6 +39,7 @@ impl fmt::Display for MemberProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::RolledBack => f.write_str("has a data directory that was rolled back"),
+            Self::LostDirectory => f.write_str("has lost its data directory"),
             Self::Unreachable => f.write_str("does not answer"),
             Self::DiskFull => f.write_str("has a full disk and takes no entries"),
             Self::Empty => f.write_str("has received nothing yet"),

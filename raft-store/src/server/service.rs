@@ -138,12 +138,13 @@ impl RaftService {
     }
 
     /// Records what an `identify` request reveals about its sender: whether its disk was rolled back, that it
-    /// reaches this master, and the address that it advertises.
+    /// reaches this master, its data directory, and the address that it advertises.
     fn record_caller(&self, request: &proto::IdentifyRequest) {
         self.peers.high_water.note_request(request);
         let sender = request.sender.as_ref().map(convert::member_from_proto);
         if let Some(Ok(sender)) = sender {
             self.peers.reports.note_call(sender.node);
+            self.peers.directories.note_call(sender);
             self.peers
                 .addresses
                 .note_claim(sender, &request.raft_address);

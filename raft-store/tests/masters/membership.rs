@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::common::{Cluster, assert_holds_throughout, leadership};
+use regency_raft_store::members::MemberProblem;
 use regency_raft_store::members::decide::{ChangeRefusal, MembershipChange};
 use regency_raft_store::{
     Consensus, Exclusion, IdentityError, MemberError, Role, StartError, Timing,
@@ -76,6 +77,62 @@ async fn a_wiped_member_is_rejected_and_the_others_continue() {
     assert_eq!(cluster.master(wiped).cluster_id(), None);
     assert_eq!(cluster.master(wiped).status().last_log_index, None);
     assert_eq!(cluster.master(wiped).state().get().index, 0);
+    wait_for_report_of_lost_directory(&cluster, wiped).await;
+}
+
+async fn wait_for_report_of_lost_directory(cluster: &Cluster, i: usize) {
+    let problem = until("the leader names the lost directory", || async {
+        let (_, health) = cluster.master(cluster.leader().await).health();
+        let member = health.members.into_iter().nth(i)?;
+        member
+            .problem
+            .filter(|_| member.reason == Some(MemberProblem::LostDirectory))
+    })
+    .await;
+    assert!(
+        problem.contains("data directory") && problem.contains("replace"),
+        "{problem}"
+    );
+}
+
+/// Three masters, of which the third is stopped and has no data directory.
+async fn with_third_wiped() -> Cluster {
+    let mut cluster = Cluster::started(3).await;
+    cluster.write(1).await;
+    for i in 0..3 {
+        cluster.sees(i, [1]).await;
+    }
+    cluster.kill(2);
+    cluster.wait_for_unlock(2).await;
+    cluster.wipe(2);
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_directory_is_named_without_bootstrap_and_at_a_new_address() {
+    let mut cluster = with_third_wiped().await;
+    cluster.bootstrap = false;
+    cluster.move_master(2);
+    cluster.start(2).await;
+    // As in the master's process, this makes it call its peers.
+    tokio::select! {
+        exclusion = cluster.master(2).wait_for_exclusion() => panic!("{exclusion:?}"),
+        () = wait_for_report_of_lost_directory(&cluster, 2) => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_directory_is_named_if_the_master_refuses_to_start_on_that_of_another_cluster() {
+    let mut other = Cluster::started(3).await;
+    other.write(2).await;
+    other.sees(2, [2]).await;
+    other.kill(2);
+    other.wait_for_unlock(2).await;
+    let mut cluster = with_third_wiped().await;
+    std::fs::rename(other.dir(2), cluster.dir(2)).expect("moved");
+    let error = cluster.try_start(2).await.expect_err("of another cluster");
+    assert!(error.to_string().contains("cluster"), "{error}");
+    wait_for_report_of_lost_directory(&cluster, 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
