@@ -7,7 +7,8 @@
 //! that awaits acknowledgement, which may be older. So a task can be known to have ended before its *terminal update*
 //! arrives. Only that update has the command's exit status and end time, so the verdict may have to wait for it.
 //!
-//! The methods of `AttemptJudge` that compare a task's duration with the job's timeout are in `timeout.rs`.
+//! The methods of `AttemptJudge` that compare a task's duration with the job's timeout are in `timeout.rs`, and those
+//! that compare its end with the run's deadline in `deadline.rs`.
 
 use std::sync::Arc;
 
@@ -51,7 +52,7 @@ pub(super) struct AttemptJudge<'a> {
 }
 
 impl AttemptJudge<'_> {
-    /// Judges an attempt, and updates its `start` and `timed_out` if the job has a timeout.
+    /// Judges an attempt, and updates its `start` and `timed_out` if the job has a time limit.
     pub(super) fn update_and_judge(&self, attempt: &mut ActiveAttempt) -> Verdict {
         let Some(task) = self.task_of(attempt) else {
             return self.judge_completed(attempt);
@@ -60,7 +61,7 @@ impl AttemptJudge<'_> {
             .unacked
             .as_ref()
             .map(|update| (update.state, decode_status(&update.status)));
-        self.record_start_for_timeout(attempt, task, unacked_update.as_ref());
+        self.record_start(attempt, task, unacked_update.as_ref());
         if let Some((state, update)) = &unacked_update
             && state.is_terminal()
         {
@@ -130,9 +131,11 @@ impl AttemptJudge<'_> {
 
     /// Whether to wait for the terminal update of an ended task, which has its exit status and end time.
     fn should_await_terminal_update(&self, task: &Task) -> bool {
-        // The update adds nothing for a task that finished within its timeout: the exit status must be 0, and the
+        // The update adds nothing for a task that finished within its limits: the exit status must be 0, and the
         // task's outputs were reported together with `TaskState::Finished`.
-        let is_result_known = task.state == TaskState::Finished && self.is_surely_in_time(task);
+        let is_result_known = task.state == TaskState::Finished
+            && self.is_surely_in_time(task)
+            && self.missed_deadline().is_none();
         let agent = self.inputs.catalog.state.agent(&task.agent);
         let can_update_arrive =
             !task.is_lost_by_agent && agent.is_some_and(|it| it.is_registered());
@@ -285,6 +288,13 @@ impl AttemptJudge<'_> {
     fn repeats_after_drain(&self) -> bool {
         self.run.has_space_for_drained_attempt()
             && !regency_workload::before_deploy::is_job(self.run.key.job.as_str())
+    }
+
+    /// The delay before the retry of an attempt that has failed; `None` if the job allows none.
+    pub(super) fn retry_delay(&self, ended: &EndedAttempt) -> Option<DurationMs> {
+        let failures = ended.n_earlier_failures() + 1;
+        let run_age = self.inputs.now.since(self.run.submitted);
+        self.spec.retry_delay(failures, ended.status, run_age)
     }
 
     /// The record of an attempt that ends now, without an exit status.

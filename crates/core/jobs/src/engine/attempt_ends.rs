@@ -25,7 +25,13 @@ impl RunUpdate {
         for mut attempt in std::mem::take(&mut self.run.active) {
             let mut verdict = judge.update_and_judge(&mut attempt);
             if let Verdict::Ended(ended) = &mut verdict {
+                judge.time_out_if_past_deadline(&attempt, ended);
                 judge.collect_outputs_or_fail(&attempt, ended, &mut self.run);
+            }
+            if let Some(stop) = &mut self.run.stop_request
+                && judge.confirms_stop(&attempt, &verdict)
+            {
+                stop.is_provisional = false;
             }
             self.settle_deposit(&attempt, &verdict, judge.inputs.now);
             // An attempt is abandoned when its agent stays unreachable. Its task may still run there.
@@ -101,8 +107,7 @@ fn repeat_without_using_retry(run: &mut Run, attempt: &ActiveAttempt, at: Cluste
 fn retry_or_fail_index(judge: &AttemptJudge<'_>, run: &mut Run, ended: EndedAttempt) {
     let now = judge.inputs.now;
     let failures = ended.n_earlier_failures() + 1;
-    let run_age = now.since(run.submitted);
-    if let Some(delay) = judge.spec.retry_delay(failures, ended.status, run_age)
+    if let Some(delay) = judge.retry_delay(&ended)
         && run.stop_request.is_none()
     {
         // A preempted run may not preempt others, which prevents endless chains of preemptions. That ban lasts only

@@ -9,7 +9,7 @@ use super::Inputs;
 use super::agenda::earliest;
 use super::progress::RunUpdate;
 use crate::precondition::{Blocker, blocker};
-use crate::run::{ActiveAttempt, Outcome, Run};
+use crate::run::{ActiveAttempt, Outcome, Run, StopRequest};
 use crate::spec::{JobSpec, RunSpec};
 use crate::{Catalog, outputs};
 
@@ -78,12 +78,16 @@ impl RunUpdate {
         };
         let seconds = deadline_at.since(self.run.submitted).0 / 1000;
         let reason = format!("did not {verb} within its deadline of {seconds} s");
-        self.run.request_stop(Outcome::TimedOut, &reason);
+        self.run.stop_request.get_or_insert(StopRequest {
+            outcome: Outcome::TimedOut,
+            reason,
+            is_provisional: !self.run.active.is_empty(),
+        });
     }
 }
 
 /// The earlier of a run's deadline for ending and, until it starts, its deadline for starting.
-fn deadline(spec: &RunSpec, run: &Run) -> Option<ClusterTime> {
+pub(super) fn deadline(spec: &RunSpec, run: &Run) -> Option<ClusterTime> {
     // A backfill runs past due times of a schedule in turn. Deadlines begin only when a run's turn has come.
     if run.is_queued_for_backfill {
         return None;

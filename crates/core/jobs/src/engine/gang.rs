@@ -30,8 +30,8 @@ pub(super) fn record_member_end(
     let new_abort = match verdict {
         Verdict::Active { .. } => return,
         Verdict::Ended(ended) if ended.outcome == Outcome::Succeeded => {
-            // A success during an abort does not count, because all members will run again or fail together.
-            if run.gang_abort.is_none() {
+            // A success after the failure of another member does not count: all will run again or fail together.
+            if run.gang_abort.is_none() || run.n_waiting() == 0 {
                 run.add_to_history(ended);
             }
             return;
@@ -114,6 +114,10 @@ fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
     let Some(abort) = run.gang_abort.take() else {
         return;
     };
+    // The member that seemed late or lost has succeeded, like all others; only its agent was away.
+    if run.n_waiting() == 0 {
+        return;
+    }
     let cause = abort.cause;
     let now = judge.inputs.now;
     run.pending = IndexSet::default();
@@ -126,8 +130,7 @@ fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
         return;
     }
     let failures = cause.n_earlier_failures() + 1;
-    let run_age = now.since(run.submitted);
-    match judge.spec.retry_delay(failures, cause.status, run_age) {
+    match judge.retry_delay(&cause) {
         Some(delay) => {
             // A preempted run may not preempt others. Using a retry lifts that ban.
             run.is_preempted = false;

@@ -15,6 +15,7 @@ mod attempt;
 mod attempt_ends;
 mod changes;
 mod cleanup;
+mod deadline;
 mod eligibility;
 mod gang;
 mod launch;

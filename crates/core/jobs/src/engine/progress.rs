@@ -94,10 +94,9 @@ fn has_unfinished_indexes(run: &Run) -> bool {
 
 /// Records the end of the run, if nothing is left to run or to kill.
 fn end_if_done(run: &mut Run, inputs: Inputs<'_>) {
-    let has_succeeded = !has_unfinished_indexes(run) && run.failed.is_empty();
-    if has_succeeded
+    if !has_unfinished_indexes(run)
         && let Some(stop) = &run.stop_request
-        && stop.outcome == Outcome::Stopped
+        && (stop.is_provisional || (stop.outcome == Outcome::Stopped && run.failed.is_empty()))
     {
         // The request to stop came too late to change anything.
         run.stop_request = None;

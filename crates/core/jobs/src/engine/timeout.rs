@@ -26,15 +26,15 @@ use super::attempt::{AttemptJudge, decode_status};
 use crate::run::{ActiveAttempt, AttemptStart};
 
 impl AttemptJudge<'_> {
-    /// Sets `attempt.start` once the command has started, if the job has a timeout.
-    pub(super) fn record_start_for_timeout(
+    /// Sets `attempt.start` once the command has started, if the job has a timeout or a deadline.
+    pub(super) fn record_start(
         &self,
         attempt: &mut ActiveAttempt,
         task: &Task,
         unacked_update: Option<&(TaskState, TaskStatus)>,
     ) {
         if attempt.start.is_none()
-            && self.timeout().is_some()
+            && (self.timeout().is_some() || self.spec.deadline_seconds.is_some())
             && let Some(agent_wall) = self.start_on_agent_clock(task, unacked_update)
         {
             attempt.start = Some(AttemptStart {
@@ -145,11 +145,11 @@ fn start_after_restore(task: &Task, running: &TaskStatus) -> Option<WallTime> {
 }
 
 /// The time of a task's launch, or of its adoption after a restore.
-fn first_seen(task: &Task) -> Option<WallTime> {
+pub(super) fn first_seen(task: &Task) -> Option<WallTime> {
     task.statuses.first().map(|status| status.wall)
 }
 
 /// The time of an update on its agent's clock, or 0 if it has none.
-fn agent_wall(status: &TaskStatus) -> WallTime {
+pub(super) fn agent_wall(status: &TaskStatus) -> WallTime {
     WallTime((status.timestamp.unwrap_or(0.0) * 1000.0) as u64)
 }

@@ -141,6 +141,7 @@ fn finish(run: &mut Run, peer: &str, end: GuestEnd, now: ClusterTime) {
         run.stop_request = end.stop_reason.map(|reason| StopRequest {
             outcome: end.outcome,
             reason: short_message(&format!("in {peer}: {reason}")),
+            is_provisional: false,
         });
     }
     let outcome = match &run.stop_request {

@@ -32,7 +32,7 @@ pub(crate) struct ActiveAttempt {
     /// The earlier failures of its index.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) failures: u32,
-    /// Recorded only if the job has a timeout.
+    /// Recorded only if the job has a timeout or a deadline.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) start: Option<AttemptStart>,
     /// Whether it was killed for its timeout.

@@ -201,6 +201,9 @@ impl Outcome {
 pub(crate) struct StopRequest {
     pub(crate) outcome: Outcome,
     pub(crate) reason: String,
+    /// Whether it is for a deadline that the run may have met, by ends that its agents have yet to report.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_provisional: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -256,6 +259,7 @@ impl Run {
             self.stop_request.get_or_insert_with(|| StopRequest {
                 outcome,
                 reason: short_message(reason),
+                is_provisional: false,
             });
         }
     }

@@ -5,6 +5,7 @@
 mod arrays;
 mod backfill;
 mod clusters;
+mod late_reports;
 mod orphans;
 mod outputs;
 mod pools;
