@@ -237,7 +237,7 @@ impl TaskLaunch<'_> {
         set("MESOS_TASK_ID", &run.task_id(self.attempt));
         set("REGENCY_INDEX", &self.attempt.index);
         set("REGENCY_COUNT", &run.count);
-        set("REGENCY_ATTEMPT", &(self.attempt.failures + 1));
+        set("REGENCY_ATTEMPT", &self.attempt.number());
         set("REGENCY_POOL", &role::top(self.role));
         if let Some(gang) = self.gang {
             let n_on_this_agent =

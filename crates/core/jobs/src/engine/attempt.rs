@@ -308,7 +308,8 @@ impl AttemptJudge<'_> {
         EndedAttempt {
             index: attempt.index,
             launch: attempt.launch,
-            attempt: attempt.failures + 1,
+            attempt: attempt.number(),
+            drains: attempt.drains,
             outcome,
             status: None,
             message: short_message(message),

@@ -71,16 +71,21 @@ fn record_end(judge: &AttemptJudge<'_>, run: &mut Run, attempt: &ActiveAttempt, 
     match verdict {
         // This does not occur: the caller has put active attempts back into the run.
         Verdict::Active { .. } => {}
-        Verdict::NeverRan => repeat_without_using_retry(run, attempt, now + RELAUNCH_DELAY),
+        Verdict::NeverRan => run.retrying.push(PendingRetry {
+            index: attempt.index,
+            failures: attempt.failures,
+            drains: attempt.drains,
+            at: now + RELAUNCH_DELAY,
+        }),
         // The task's agent has been unreachable for longer than the job waits.
         Verdict::Abandoned(ended) => {
-            repeat_without_using_retry(run, attempt, now);
+            run.retrying.push(ended.repetition(now));
             run.add_to_history(ended);
         }
         Verdict::Ended(ended) => match ended.outcome {
             Outcome::Succeeded => run.add_to_history(ended),
             Outcome::Preempted => {
-                repeat_without_using_retry(run, attempt, now);
+                run.retrying.push(ended.repetition(now));
                 run.add_to_history(ended);
             }
             // The cluster was restored from a backup in which this task still ran. It may well have succeeded since
@@ -95,29 +100,15 @@ fn record_end(judge: &AttemptJudge<'_>, run: &mut Run, attempt: &ActiveAttempt, 
     }
 }
 
-fn repeat_without_using_retry(run: &mut Run, attempt: &ActiveAttempt, at: ClusterTime) {
-    run.retrying.push(PendingRetry {
-        index: attempt.index,
-        failures: attempt.failures,
-        at,
-    });
-}
-
 /// Schedules a retry if the job's policy allows one and the run is not being stopped.
 fn retry_or_fail_index(judge: &AttemptJudge<'_>, run: &mut Run, ended: EndedAttempt) {
-    let now = judge.inputs.now;
-    let failures = ended.n_earlier_failures() + 1;
     if let Some(delay) = judge.retry_delay(&ended)
         && run.stop_request.is_none()
     {
         // A preempted run may not preempt others, which prevents endless chains of preemptions. That ban lasts only
         // until the run fails for another reason and uses a retry.
         run.is_preempted = false;
-        run.retrying.push(PendingRetry {
-            index: ended.index,
-            failures,
-            at: now + delay,
-        });
+        run.retrying.push(ended.retry(judge.inputs.now + delay));
         run.add_to_history(ended);
         return;
     }

@@ -126,27 +126,22 @@ fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
         return;
     }
     if abort.uses_no_retry {
-        retry_all_members(run, cause.n_earlier_failures(), now + RELAUNCH_DELAY, cause);
+        retry_all_members(run, cause.repetition(now + RELAUNCH_DELAY), cause);
         return;
     }
-    let failures = cause.n_earlier_failures() + 1;
     match judge.retry_delay(&cause) {
         Some(delay) => {
             // A preempted run may not preempt others. Using a retry lifts that ban.
             run.is_preempted = false;
-            retry_all_members(run, failures, now + delay, cause);
+            retry_all_members(run, cause.retry(now + delay), cause);
         }
         None => fail_all_members(run, cause),
     }
 }
 
-fn retry_all_members(run: &mut Run, failures: u32, at: ClusterTime, cause: EndedAttempt) {
+fn retry_all_members(run: &mut Run, next: PendingRetry, cause: EndedAttempt) {
     run.retrying = (0..run.count)
-        .map(|index| PendingRetry {
-            index,
-            failures,
-            at,
-        })
+        .map(|index| PendingRetry { index, ..next })
         .collect();
     run.add_to_history(cause);
 }

@@ -14,7 +14,7 @@ use crate::conditions::first_failed_ancestor;
 use crate::draft::Draft;
 use crate::overlap::rivals_after_restore;
 use crate::planning::tasks_per_entry_max;
-use crate::run::Run;
+use crate::run::{ActiveAttempt, Run};
 use crate::task_info::{Rendezvous, TaskLaunch};
 use crate::{Definition, RunKey, outputs};
 
@@ -72,8 +72,8 @@ struct ReadyRun<'a> {
     definition: &'a Definition,
     role: &'a str,
     run: Run,
-    /// For a gang, how often it has failed. It is kept here because `requeue_gang` resets the count in `run`.
-    gang_failures: Option<u32>,
+    /// For a gang, the next attempt of any member. It is kept here because `requeue_gang` resets its counts in `run`.
+    gang_attempt: Option<ActiveAttempt>,
 }
 
 /// The resources of each task of a launch, and the values that all of them get.
@@ -110,7 +110,7 @@ impl<'a> ReadyRun<'a> {
             definition,
             role,
             run,
-            gang_failures: spec.gang.is_some().then_some(next_attempt.failures),
+            gang_attempt: spec.gang.is_some().then_some(next_attempt),
         })
     }
 
@@ -157,8 +157,9 @@ impl<'a> ReadyRun<'a> {
                 break;
             }
             attempt.deposit = payment.deposit_per_task;
-            if let Some(failures) = self.gang_failures {
-                attempt.failures = failures;
+            if let Some(of_gang) = self.gang_attempt {
+                attempt.failures = of_gang.failures;
+                attempt.drains = of_gang.drains;
             }
             let offer = &mut offered[allocation.offer_index];
             let launch = TaskLaunch {

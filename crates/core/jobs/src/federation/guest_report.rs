@@ -87,7 +87,7 @@ fn running_attempts(catalog: &Catalog, run: &Run) -> Vec<GuestAttempt> {
         GuestAttempt {
             index: attempt.index,
             launch: attempt.launch,
-            attempt: attempt.failures + 1,
+            attempt: attempt.number(),
             agent: task.map(|it| it.agent.to_string()),
             started: task.and_then(|it| command_start_time(it)),
         }

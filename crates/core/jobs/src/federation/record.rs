@@ -90,7 +90,7 @@ pub(crate) struct GuestAttempt {
     pub(crate) index: u32,
     /// Its number among the launches of the run.
     pub(crate) launch: u64,
-    /// One more than the failures of this task so far.
+    /// Its number among the attempts of this task, from 1.
     pub(crate) attempt: u32,
     pub(crate) agent: Option<String>,
     pub(crate) started: Option<WallTime>,

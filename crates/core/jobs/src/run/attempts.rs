@@ -19,6 +19,8 @@ pub(super) const RECENT_MAX: usize = 3;
 pub(crate) struct PendingRetry {
     pub(crate) index: u32,
     pub(crate) failures: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) drains: u32,
     pub(crate) at: ClusterTime,
 }
 
@@ -32,6 +34,9 @@ pub(crate) struct ActiveAttempt {
     /// The earlier failures of its index.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) failures: u32,
+    /// The earlier attempts of its index that a drain has ended, and that used no retry.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) drains: u32,
     /// Recorded only if the job has a timeout or a deadline.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) start: Option<AttemptStart>,
@@ -60,6 +65,9 @@ pub(crate) struct EndedAttempt {
     pub(crate) launch: u64,
     /// Its number among the attempts of its index, from 1.
     pub(crate) attempt: u32,
+    /// As [`ActiveAttempt::drains`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) drains: u32,
     pub(crate) outcome: Outcome,
     /// The exit status, if its command exited by itself or timed out.
     #[serde(skip_serializing_if = "is_default")]
@@ -71,10 +79,50 @@ pub(crate) struct EndedAttempt {
     pub(crate) finished: WallTime,
 }
 
+impl PendingRetry {
+    /// The attempt that it waits for, without a launch number.
+    pub(crate) fn attempt(&self) -> ActiveAttempt {
+        ActiveAttempt {
+            index: self.index,
+            failures: self.failures,
+            drains: self.drains,
+            ..ActiveAttempt::default()
+        }
+    }
+}
+
+impl ActiveAttempt {
+    /// Its number among the attempts of its index, from 1. After a preemption, or a launch that never ran or was given
+    /// up, the number is used again.
+    pub(crate) fn number(&self) -> u32 {
+        self.failures + self.drains + 1
+    }
+}
+
 impl EndedAttempt {
     /// The failures of its index before this attempt.
     pub(crate) fn n_earlier_failures(&self) -> u32 {
-        self.attempt - 1
+        self.attempt - 1 - self.drains
+    }
+
+    /// The next attempt of its index, which uses no retry.
+    pub(crate) fn repetition(&self, at: ClusterTime) -> PendingRetry {
+        PendingRetry {
+            index: self.index,
+            failures: self.n_earlier_failures(),
+            drains: self.drains + u32::from(self.message == DRAINED_MESSAGE),
+            at,
+        }
+    }
+
+    /// The next attempt of its index, which uses a retry.
+    pub(crate) fn retry(&self, at: ClusterTime) -> PendingRetry {
+        PendingRetry {
+            index: self.index,
+            failures: self.n_earlier_failures() + 1,
+            drains: self.drains,
+            at,
+        }
     }
 }
 
@@ -99,15 +147,16 @@ impl Run {
         if self.n_startable(slots, now) == 0 {
             return None;
         }
-        let (index, failures) = match self.retrying.iter().find(|retry| retry.at <= now) {
-            Some(retry) => (retry.index, retry.failures),
-            None => (self.pending.first()?, 0),
+        let attempt = match self.retrying.iter().find(|retry| retry.at <= now) {
+            Some(retry) => retry.attempt(),
+            None => ActiveAttempt {
+                index: self.pending.first()?,
+                ..ActiveAttempt::default()
+            },
         };
         Some(ActiveAttempt {
-            index,
             launch: self.launches + 1,
-            failures,
-            ..ActiveAttempt::default()
+            ..attempt
         })
     }
 

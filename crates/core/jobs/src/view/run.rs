@@ -197,7 +197,7 @@ impl View<'_> {
             task_id: run.task_id(attempt),
             agent_id: task.map(|it| it.agent.to_string()),
             index: attempt.index,
-            attempt: attempt.failures + 1,
+            attempt: attempt.number(),
             state: if run.must_kill(attempt) {
                 RunState::Stopping
             } else {

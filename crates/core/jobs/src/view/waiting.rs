@@ -99,7 +99,7 @@ impl View<'_> {
             .unwrap_or_default();
         Some(format!(
             "attempt {} starts in {seconds} s{last}",
-            retry.failures + 1
+            retry.attempt().number()
         ))
     }
 

@@ -3,6 +3,7 @@
 use regency_api::jobs::Submission;
 use regency_wire::v1::task_status::Reason;
 
+use super::outputs::variables;
 use super::*;
 
 fn indexes(text: &str) -> Request {
@@ -48,30 +49,39 @@ fn a_delay_takes_no_slot_and_a_retry_waits_for_one() {
     }
 }
 
+/// A drain ends the oldest task in this state.
+fn drain(jobs: &mut Jobs, state: TaskState) {
+    let status = TaskStatus {
+        reason: Some(Reason::AgentDraining.into()),
+        ..TaskStatus::default()
+    };
+    jobs.cluster.report_status(&jobs.tasks()[0], state, &status);
+    jobs.settle();
+    jobs.pass(1);
+}
+
 #[test]
-fn a_drain_costs_neither_a_retry_nor_room_in_the_store() {
-    for run in [json!({}), json!({"gang": 1})] {
+fn a_drain_raises_the_attempt_and_costs_neither_a_retry_nor_room_in_the_store() {
+    for mut run in [json!({}), json!({"gang": 1})] {
+        run["retries"] = json!({"count": 1});
         let mut jobs = Jobs::new(&[job("sweep", run)]);
         jobs.submit("sweep");
         jobs.settle();
         let reserved = jobs.catalog.store_usage().total().bytes;
-        let status = TaskStatus {
-            reason: Some(Reason::AgentDraining.into()),
-            ..TaskStatus::default()
-        };
-        for state in [TaskState::Killed, TaskState::GoneByOperator] {
-            jobs.cluster.report_status(&jobs.tasks()[0], state, &status);
-            jobs.settle();
-            jobs.pass(1);
-        }
+        drain(&mut jobs, TaskState::Killed);
+        drain(&mut jobs, TaskState::GoneByOperator);
         let attempts: Vec<_> = jobs.runs("sweep")[0]
             .attempts
             .iter()
             .map(|it| (it.attempt, it.state))
             .collect();
-        assert_eq!(attempts, [(1, RunState::Preempted), (1, RunState::Running)]);
+        assert_eq!(attempts, [(2, RunState::Preempted), (3, RunState::Running)]);
         assert_eq!(jobs.catalog.store_usage().total().bytes, reserved);
-        jobs.report(TaskState::Killed, "");
+        for attempt in ["3", "4"] {
+            assert_eq!(variables(&jobs.tasks()[0])["REGENCY_ATTEMPT"], attempt);
+            jobs.report(TaskState::Killed, "");
+            jobs.pass(1);
+        }
         assert_eq!(jobs.states("sweep"), [RunState::Failed]);
     }
 }
@@ -82,13 +92,6 @@ fn a_gang_starts_again_although_a_member_fails_before_the_drained_one_has_ended(
     jobs.submit("train");
     jobs.settle();
     jobs.exit(1);
-    let status = TaskStatus {
-        reason: Some(Reason::AgentDraining.into()),
-        ..TaskStatus::default()
-    };
-    jobs.cluster
-        .report_status(&jobs.tasks()[0], TaskState::Killed, &status);
-    jobs.settle();
-    jobs.pass(1);
+    drain(&mut jobs, TaskState::Killed);
     assert_eq!(jobs.running(), ["train.0", "train.1"]);
 }

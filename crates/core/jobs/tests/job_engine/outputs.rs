@@ -18,7 +18,7 @@ fn finish(jobs: &mut Jobs, file: impl AsRef<[u8]>) {
     jobs.settle();
 }
 
-fn variables(task: &Task) -> BTreeMap<String, String> {
+pub(super) fn variables(task: &Task) -> BTreeMap<String, String> {
     let command = TaskInfo::decode(&*task.info).unwrap().command.unwrap();
     let all = command.environment.unwrap().variables.into_iter();
     all.map(|it| (it.name, it.value.unwrap_or_default()))

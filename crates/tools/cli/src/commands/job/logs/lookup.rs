@@ -38,7 +38,7 @@ pub(super) struct AttemptTask {
 }
 
 /// The task and sandbox of each selected index: of its last attempt, or of all with the selected attempt number.
-/// There can be several, because an attempt number is used again after a drain or `job retry`.
+/// There can be several, because an attempt number is used again after a preemption or `job retry`.
 pub(super) async fn sandboxes(
     client: &OperatorClient,
     run: &Run,

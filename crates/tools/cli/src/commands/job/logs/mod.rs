@@ -75,7 +75,7 @@ pub(super) async fn show(
         if total > 1 && index.is_none() {
             writeln!(stderr, "--- {} index {}", run.job, task.index)?;
         } else if n_sandboxes > 1 {
-            // One attempt number has several tasks after a drain or `job retry`.
+            // One attempt number has several tasks after a preemption or `job retry`.
             writeln!(stderr, "--- task {}", task.id)?;
         }
         match copy_output(&client, task.sandbox, tail, already_ended()).await {
