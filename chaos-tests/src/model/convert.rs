@@ -258,10 +258,16 @@ fn report(report: &Report) -> TaskReport {
 
 /// The parts of an update that the job engine reads.
 fn status(update: &agent::Update) -> Bytes {
-    let is_timed_out = update.reason == Some(agent::Reason::MaxCompletionTimeReached);
+    let reason = match update.reason {
+        Some(agent::Reason::MaxCompletionTimeReached) => {
+            Some(task_status::Reason::MaxCompletionTimeReached)
+        }
+        Some(agent::Reason::AgentDraining) => Some(task_status::Reason::AgentDraining),
+        _ => None,
+    };
     let status = TaskStatus {
         message: update.message.clone(),
-        reason: is_timed_out.then_some(task_status::Reason::MaxCompletionTimeReached as i32),
+        reason: reason.map(|it| it as i32),
         timestamp: Some(update.timestamp.0 as f64 / 1000.0),
         ..TaskStatus::default()
     };

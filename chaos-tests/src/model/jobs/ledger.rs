@@ -212,9 +212,10 @@ impl Ledger {
                 format!("{id} starts after {it:?}"),
             ));
         }
+        let is_excused_by_drain = |it: &Attempt| job.retries > 0 && self.drained.contains(&it.id);
         if earlier
             .iter()
-            .filter(|it| !self.is_replaceable(it, job) && !self.drained.contains(&it.id))
+            .filter(|it| !self.is_replaceable(it, job) && !is_excused_by_drain(it))
             .count()
             > job.retries
         {

@@ -274,6 +274,7 @@ impl World {
                     &JobRequest::Retry(job_id(&run.job), run.id.as_str().into()),
                     "a run is retried",
                 )?;
+                self.emit(Event::Ordered(Order::RetryRun(&run)));
             }
             JobStep::Remove(kind) => {
                 let job = if kind == JobKind::Workflow {

@@ -76,6 +76,7 @@ impl World {
                 self.log(format_args!("{user}: regency job retry {job} {}", run.id));
                 let request = Request::Retry(job_id(job), run.id.as_str().into());
                 self.job_request(user, &request, "a run is retried")?;
+                self.emit(Event::Ordered(Order::RetryRun(&run)));
             }
         }
         Some(())

@@ -230,8 +230,13 @@ impl AttemptJudge<'_> {
         }
         let is_drained = has_reason(update, Reason::AgentDraining)
             && matches!(task.state, TaskState::Killed | TaskState::GoneByOperator);
-        if is_drained && self.repeats_after_drain() {
-            return ended(Outcome::Preempted, DRAINED_MESSAGE);
+        if is_drained {
+            let outcome = if self.repeats_after_drain() {
+                Outcome::Preempted
+            } else {
+                Outcome::Failed
+            };
+            return ended(outcome, DRAINED_MESSAGE);
         }
         // Without an exit status the command never ran, so the record gets no start time.
         let has_failed_to_launch = task.state == TaskState::Failed
@@ -243,6 +248,8 @@ impl AttemptJudge<'_> {
                 ..ended(Outcome::Failed, message)
             };
         }
+        let agent = self.inputs.catalog.state.agent(&task.agent);
+        let is_in_maintenance = agent.is_some_and(|it| matches!(it.phase, AgentPhase::Down { .. }));
         match task.state {
             TaskState::Killed => ended(
                 Outcome::Failed,
@@ -252,6 +259,10 @@ impl AttemptJudge<'_> {
                 status: exit_status(message),
                 ..ended(Outcome::Failed, message)
             },
+            _ if is_in_maintenance => ended(
+                Outcome::Lost,
+                "lost with its agent, which went down for maintenance",
+            ),
             _ => ended(Outcome::Lost, &format!("lost with its agent: {message}")),
         }
     }
@@ -283,10 +294,10 @@ impl AttemptJudge<'_> {
     }
 
     /// Whether an attempt that the drain of its agent has killed is repeated without using a retry.
-    /// The run's stored record must have space for the extra attempt. An app's `beforeDeploy` job, such
-    /// as a database migration, is excepted: once interrupted, only an operator may run it again.
+    /// An app's `beforeDeploy` job, such as a database migration, is excepted: once interrupted, only
+    /// an operator may run it again.
     fn repeats_after_drain(&self) -> bool {
-        self.run.has_space_for_drained_attempt()
+        self.spec.is_repeatable()
             && !regency_workload::before_deploy::is_job(self.run.key.job.as_str())
     }
 

@@ -42,13 +42,6 @@ pub(crate) struct RunLimits {
 }
 
 impl Run {
-    /// Whether the run has the space to record both an attempt that was killed by the drain of its
-    /// agent, and the attempt that replaces it. Runs reserve that from feature level 15 on. Older
-    /// runs are recognized by their limits, which are 0.
-    pub(crate) fn has_space_for_drained_attempt(&self) -> bool {
-        self.limits != RunLimits::default()
-    }
-
     /// Gives the run this definition, and reserves the most space that the run can need under that
     /// definition. Called for a new run, and again when a user retries it.
     pub(crate) fn set_definition_and_reserve(
@@ -112,7 +105,7 @@ impl Run {
         let has_single_attempt =
             self.count == 1 && !spec.has_retries() && !spec.preemptible && self.launches == 0;
         if has_single_attempt {
-            // One attempt that a drain killed, and the final one, which is largest once it has ended.
+            // The attempt, which is largest once it has ended. A leader of 0.4.0 may add one that a drain has killed.
             DRAINED_ATTEMPT_BYTES + ENDED_BYTES
         } else {
             // The running attempts, the recently ended ones, and the first failure.

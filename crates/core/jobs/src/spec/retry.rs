@@ -85,6 +85,15 @@ impl RunSpec {
             || self.retry_lost_after_seconds.is_some()
     }
 
+    /// Whether the job's author accepts that a command which was interrupted starts again.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        let allows_retry = match &self.retries {
+            Some(retries) => retries.count > 0,
+            None => self.restart.policy == RestartPolicy::OnFailure,
+        };
+        allows_retry || self.preemptible
+    }
+
     /// The delay before the next attempt of an index that has failed `failures` times; `None` if there is none.
     /// An attempt that did not exit by itself has no `exit_status`, and the lists of statuses do not apply to it.
     pub(crate) fn retry_delay(

@@ -88,10 +88,35 @@ fn a_drain_raises_the_attempt_and_costs_neither_a_retry_nor_room_in_the_store() 
 
 #[test]
 fn a_gang_starts_again_although_a_member_fails_before_the_drained_one_has_ended() {
-    let mut jobs = Jobs::new(&[job("train", json!({"gang": 2}))]);
+    let mut jobs = Jobs::new(&[job("train", json!({"gang": 2, "preemptible": true}))]);
     jobs.submit("train");
     jobs.settle();
     jobs.exit(1);
     drain(&mut jobs, TaskState::Killed);
     assert_eq!(jobs.running(), ["train.0", "train.1"]);
+}
+
+#[test]
+fn a_drain_fails_a_job_that_allows_no_second_start() {
+    for run in [
+        json!({}),
+        json!({"retries": {"count": 0}}),
+        json!({"retryLostAfterSeconds": 60}),
+        json!({"count": 2}),
+        json!({"gang": 2}),
+    ] {
+        for state in [TaskState::Killed, TaskState::GoneByOperator] {
+            let mut jobs = Jobs::new(&[job("bill", run.clone())]);
+            jobs.submit("bill");
+            jobs.settle();
+            let n_tasks = jobs.tasks().len();
+            (0..n_tasks).for_each(|_| drain(&mut jobs, state));
+            let ended = jobs.runs("bill").remove(0);
+            assert_eq!(
+                (ended.state, ended.launches),
+                (RunState::Failed, n_tasks as u64)
+            );
+            assert!(ended.reason.unwrap().contains("drained"));
+        }
+    }
 }

@@ -19,6 +19,7 @@ mod preemption;
 mod ranking;
 mod reasons;
 pub(super) mod recovery;
+mod repetition;
 mod rest;
 mod restore;
 mod rollouts;
@@ -80,6 +81,7 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
             return vec![
                 Box::new(isolation::IsolationChecker),
                 Box::<conditions::ConditionChecker>::default(),
+                Box::<repetition::RepetitionChecker>::default(),
             ];
         }
         Profile::Preemption => Box::<preemption::PreemptionChecker>::default(),
@@ -111,6 +113,7 @@ fn common() -> Vec<Box<dyn Checker>> {
         Box::<bounds::BoundsChecker>::default(),
         Box::new(isolation::IsolationChecker),
         Box::<conditions::ConditionChecker>::default(),
+        Box::<repetition::RepetitionChecker>::default(),
         Box::new(recovery::RecoveryChecker),
     ]
 }
@@ -164,6 +167,7 @@ pub(super) enum Order<'a> {
     StopJob(JobKind),
     StartRun(&'a Run),
     StopRun(&'a Run),
+    RetryRun(&'a Run),
     Machine(&'a Machine, MachineStep),
     GroupMaximum(usize),
     Release,
