@@ -304,7 +304,8 @@ impl AttemptJudge<'_> {
     /// The delay before the retry of an attempt that has failed; `None` if the job allows none.
     pub(super) fn retry_delay(&self, ended: &EndedAttempt) -> Option<DurationMs> {
         let failures = ended.n_earlier_failures() + 1;
-        let run_age = self.inputs.now.since(self.run.submitted);
+        let since = self.run.startable_since.unwrap_or(self.run.submitted);
+        let run_age = self.inputs.now.since(since);
         self.spec.retry_delay(failures, ended.status, run_age)
     }
 

@@ -54,6 +54,9 @@ impl RunUpdate {
             Some(Blocker::ActiveRun(_)) => self.check_again_by(Some(inputs.now + OVERLAP_POLL)),
             // The run is about to start, here or in a peer cluster, so its inputs are now known.
             None | Some(Blocker::Peer) if self.run.started.is_none() => {
+                if job.run.restart.time_limit().is_some() {
+                    self.run.startable_since.get_or_insert(inputs.now);
+                }
                 if let Err(reason) = outputs::check_inherited(inputs.catalog, job, &self.run) {
                     self.run.request_stop(Outcome::Failed, &reason.to_string());
                 }

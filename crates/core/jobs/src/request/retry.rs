@@ -122,6 +122,7 @@ impl RequestPlanner<'_> {
             // The digest of this request, by which `retry` recognizes it if the client sends it again.
             retry_request: self.digest.clone(),
             submitted: self.cx.now,
+            startable_since: None,
             started: None,
             has_children: self.catalog.workflow_runs(&ended.key.id).any(|sibling| {
                 sibling

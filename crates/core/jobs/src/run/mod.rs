@@ -82,6 +82,10 @@ pub(crate) struct Run {
     pub(crate) created: WallTime,
     /// The time of its creation, its last retry or its turn in a backfill, from which its deadlines count.
     pub(crate) submitted: ClusterTime,
+    /// The time since which no other run has kept it waiting. Recorded only if its job limits the time for restarts,
+    /// which counts from then.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) startable_since: Option<ClusterTime>,
     /// Whether the run is in or behind a backfill, and still waits for earlier runs to end.
     #[serde(rename = "awaits_turn", skip_serializing_if = "is_default")]
     pub(crate) is_queued_for_backfill: bool,

@@ -34,11 +34,15 @@ enum RestartPolicy {
 impl Restart {
     /// Whether an attempt after `delay` would start before the run's deadline, if there is one.
     fn is_before_deadline(&self, run_age: DurationMs, delay: DurationMs) -> bool {
-        match self.active_deadline_seconds {
-            // Metronome's clients send 0 for none.
-            None | Some(0) => true,
-            Some(seconds) => run_age.0 + delay.0 < u64::from(seconds) * 1000,
-        }
+        self.time_limit()
+            .is_none_or(|limit| run_age.0 + delay.0 < limit.0)
+    }
+
+    /// The time for restarts, from when the run may start.
+    pub(crate) fn time_limit(&self) -> Option<DurationMs> {
+        // Metronome's clients send 0 for none.
+        let seconds = self.active_deadline_seconds.filter(|it| *it > 0)?;
+        Some(DurationMs::from_secs(seconds.into()))
     }
 }
 

@@ -275,3 +275,24 @@ fn an_exit_with_0_at_an_unknown_time_is_no_success_of_a_job_with_a_timeout() {
     let run = jobs.runs("limited").remove(0);
     assert_eq!((run.state, run.attempts[0].state), (Failed, RunState::Lost));
 }
+
+#[test]
+fn the_time_for_restarts_begins_when_a_run_may_start() {
+    let mut step = child("step", &["long"]);
+    step["run"]["restart"] = json!({"policy": "ON_FAILURE", "activeDeadlineSeconds": 10});
+    let mut jobs = Jobs::new(&[job("long", json!({})), step]);
+    let key = jobs.submit("long");
+    jobs.settle();
+    jobs.pass(60);
+    jobs.exit(0);
+    for _ in 0..2 {
+        jobs.exit(1);
+        jobs.pass(9);
+        assert_eq!(jobs.running(), ["step.0"]);
+        jobs.exit(1);
+        assert_eq!(jobs.states("step"), [Failed]);
+        jobs.request(&Request::Retry(key.job.clone(), key.id.clone()))
+            .unwrap();
+        jobs.settle();
+    }
+}
