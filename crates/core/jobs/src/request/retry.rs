@@ -10,6 +10,7 @@
 //! Runs that were unfinished in a backup are *held* after its restore, until a user releases them.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use regency_workload::Error;
 
@@ -19,8 +20,8 @@ use super::{RequestPlanner, ResponseSubject};
 use crate::conditions::skip_if_failure_is_left_out;
 use crate::run::{IndexSet, Outcome, Run};
 use crate::spec::ConcurrencyPolicy;
-use crate::workflow::JobGraph;
-use crate::{JobId, RunId};
+use crate::workflow::{JobGraph, in_dependency_order};
+use crate::{Definition, JobId, RunId};
 
 impl RequestPlanner<'_> {
     /// Reopens the unsuccessful runs of a workflow and all runs that depend on them, such as a
@@ -49,7 +50,29 @@ impl RequestPlanner<'_> {
             )));
         }
         self.refuse_overlap(&key.id)?;
-        let followers = followers(&runs, failed.clone());
+        self.reopen_with_followers(&runs, failed)?;
+        self.check_fits()?;
+        Ok(ResponseSubject::Run(key))
+    }
+
+    /// Reopens the runs of the jobs in `unsuccessful`, those that were skipped for them, and their followers in the
+    /// order of the newest definitions.
+    fn reopen_with_followers<'r>(
+        &mut self,
+        runs: &[&'r Arc<Run>],
+        mut unsuccessful: BTreeSet<&'r JobId>,
+    ) -> Result<(), Error> {
+        for run in followers(runs, unsuccessful.clone()) {
+            if was_skipped(run) {
+                unsuccessful.insert(&run.key.job);
+            }
+        }
+        let reordered: Vec<Arc<Run>> = runs
+            .iter()
+            .map(|run| self.with_newest_parents(run, runs))
+            .collect();
+        let reordered: Vec<&Arc<Run>> = reordered.iter().collect();
+        let followers = followers(&reordered, unsuccessful.clone());
         if let Some(run) = followers.iter().find(|run| may_be_running(run)) {
             return Err(Error::Conflict(format!(
                 "'{}' follows the failure and is running; retry when it has ended",
@@ -57,15 +80,47 @@ impl RequestPlanner<'_> {
             )));
         }
         let is_follower = |run: &Run| followers.iter().any(|it| it.key == run.key);
-        for run in &runs {
-            let is_ended_follower = run.end.is_some() && is_follower(run);
-            if is_ended_follower || failed.contains(&run.key.job) {
-                let repeated = self.reopened(run, is_ended_follower)?;
+        let is_reopened = |run: &Run| {
+            run.end.is_some() && (is_follower(run) || unsuccessful.contains(&run.key.job))
+        };
+        let mut workflow: Vec<&Run> = Vec::new();
+        for (stored, reordered) in runs.iter().zip(&reordered) {
+            let run: &Run = if is_reopened(stored) {
+                reordered
+            } else {
+                stored
+            };
+            workflow.push(run);
+        }
+        refuse_cycle(&workflow)?;
+        for run in workflow.iter().copied() {
+            let has_children = workflow.iter().any(|it| it.has_parent(&run.key.job));
+            if is_reopened(run) {
+                let repeated = self.reopened(run, is_follower(run), has_children)?;
                 self.draft.put_run(repeated);
+            } else if run.end.is_none() && has_children && !run.has_children {
+                let mut new_parent = run.clone();
+                new_parent.keep_outputs();
+                self.draft.put_run(new_parent);
             }
         }
-        self.check_fits()?;
-        Ok(ResponseSubject::Run(key))
+        Ok(())
+    }
+
+    /// An ended run with the parents that its job's newest definition gives it in `workflow`. An unfinished run keeps
+    /// its definition, and so its parents.
+    fn with_newest_parents(&self, run: &Arc<Run>, workflow: &[&Arc<Run>]) -> Arc<Run> {
+        let mut run = Arc::clone(run);
+        if run.end.is_some()
+            && let Some(definition) = self.catalog.definition(&run.key.job)
+        {
+            let mut parents = definition.job.dependencies.clone();
+            parents.retain(|parent| {
+                run.has_parent(&parent.id) || workflow.iter().any(|it| it.key.job == parent.id)
+            });
+            Arc::make_mut(&mut run).parents = parents;
+        }
+        run
     }
 
     /// Lets the runs of a workflow continue that are held after a restore.
@@ -115,8 +170,14 @@ impl RequestPlanner<'_> {
     /// Returns the record of an ended run, made ready to start again. It clears the fields that describe the previous
     /// execution, checks that the dependencies and the selected indexes are still valid, and then makes indexes pending
     /// under the job's newest definition. `follows_failure` is true for a follower.
-    fn reopened(&self, ended: &Run, follows_failure: bool) -> Result<Run, Error> {
+    fn reopened(
+        &self,
+        ended: &Run,
+        follows_failure: bool,
+        has_children: bool,
+    ) -> Result<Run, Error> {
         let definition = self.runnable_job(&ended.key.job)?;
+        refuse_dependency_without_run(ended, definition)?;
         let mut run = Run {
             epoch: self.draft.epoch(),
             // The digest of this request, by which `retry` recognizes it if the client sends it again.
@@ -124,12 +185,7 @@ impl RequestPlanner<'_> {
             submitted: self.cx.now,
             startable_since: None,
             started: None,
-            has_children: self.catalog.workflow_runs(&ended.key.id).any(|sibling| {
-                sibling
-                    .parents
-                    .iter()
-                    .any(|parent| parent.id == ended.key.job)
-            }),
+            has_children,
             is_queued_for_backfill: false,
             starting_deadline_seconds: None,
             stop_request: None,
@@ -137,7 +193,7 @@ impl RequestPlanner<'_> {
             end: None,
             ..ended.clone()
         };
-        if ended.end.is_some_and(|it| it.outcome == Outcome::Skipped) {
+        if was_skipped(ended) {
             // A job that runs only if job A fails is skipped in a workflow that was started without A. A retry does not
             // add A, so the run is skipped again.
             skip_if_failure_is_left_out(&mut run, &definition.job);
@@ -176,6 +232,43 @@ impl RequestPlanner<'_> {
         run.parents.retain(|parent| is_kept(&parent.id));
         Ok(())
     }
+}
+
+/// Refuses a run whose job has gained a dependency that has no run in the workflow, since a retry creates no runs.
+fn refuse_dependency_without_run(run: &Run, newest: &Definition) -> Result<(), Error> {
+    let mut dependencies = newest.job.dependencies.iter().map(|it| &it.id);
+    if run.version != newest.version
+        && let Some(id) = dependencies.find(|id| !run.has_parent(id) && !run.left_out.contains(id))
+    {
+        return Err(Error::Conflict(format!(
+            "'{}' now depends on '{id}', which is not part of run {}; start a new run",
+            run.key.job, run.key.id
+        )));
+    }
+    Ok(())
+}
+
+/// Refuses a workflow in which the new order of the reopened runs contradicts the old order of the others.
+fn refuse_cycle(workflow: &[&Run]) -> Result<(), Error> {
+    let sorted = in_dependency_order(workflow.to_vec(), |child, parent| {
+        child.has_parent(&parent.key.job)
+    });
+    for (position, run) in sorted.iter().enumerate() {
+        if let Some(parent) = sorted[position..]
+            .iter()
+            .find(|it| run.has_parent(&it.key.job))
+        {
+            return Err(Error::Conflict(format!(
+                "The new dependencies around '{}' and '{}' contradict the order of run {}; start a new run",
+                run.key.job, parent.key.job, run.key.id
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn was_skipped(run: &Run) -> bool {
+    run.end.is_some_and(|end| end.outcome == Outcome::Skipped)
 }
 
 /// Whether an unfinished run has started here, or was handed to a peer cluster, which may have started it.

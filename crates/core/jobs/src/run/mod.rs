@@ -74,6 +74,9 @@ pub(crate) struct Run {
     /// The dependencies that have a run in the same workflow.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) parents: Vec<Dependency>,
+    /// The other dependencies, which its submission has left out. A retry tells them from new ones.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) left_out: Vec<JobId>,
     /// Whether it is a parent of another run. Only then it keeps its outputs.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_children: bool,
@@ -243,6 +246,10 @@ impl Run {
 
     pub(crate) fn task_id(&self, attempt: &ActiveAttempt) -> String {
         self.key.task_id(attempt.index, attempt.launch)
+    }
+
+    pub(crate) fn has_parent(&self, job: &JobId) -> bool {
+        self.parents.iter().any(|parent| parent.id == *job)
     }
 
     pub(crate) fn n_waiting(&self) -> u32 {

@@ -51,6 +51,11 @@ impl Run {
     ) {
         let spec = &definition.job.run;
         self.version = definition.version;
+        let dependencies = definition.job.dependencies.iter().map(|it| &it.id);
+        self.left_out = dependencies
+            .filter(|id| !self.has_parent(id))
+            .cloned()
+            .collect();
         self.is_gang = spec.gang.is_some();
         self.user = definition.run_as().user;
         self.priority = self.origin.priority.unwrap_or(spec.priority);
@@ -71,6 +76,12 @@ impl Run {
             },
         };
         self.reserve_space(definition, n_slots);
+    }
+
+    /// Makes an unfinished run that had no children keep its outputs from now on.
+    pub(crate) fn keep_outputs(&mut self) {
+        self.has_children = true;
+        self.reserved_bytes += self.reserved_for_outputs();
     }
 
     /// Sets `reserved_bytes` to the sum of the bounds of all parts, with `n_slots` attempts at a time.
@@ -97,7 +108,9 @@ impl Run {
             self.selection,
             self.limits
         ]);
-        fields.to_string().len()
+        // Each id has quotes and a comma.
+        let left_out = self.left_out.iter().map(|id| id.as_str().len() + 3);
+        fields.to_string().len() + left_out.sum::<usize>()
     }
 
     fn reserved_for_attempts(&self, spec: &RunSpec, n_slots: u32) -> usize {

@@ -296,3 +296,85 @@ fn the_time_for_restarts_begins_when_a_run_may_start() {
         jobs.settle();
     }
 }
+
+/// `start` has succeeded. Of its children, `a` has failed, and `b` has exited with this status unless it still runs.
+fn failed_fork(status_of_b: Option<u8>) -> Jobs {
+    let mut jobs = Jobs::new(&[
+        job("start", json!({})),
+        child("a", &["start"]),
+        child("b", &["start"]),
+    ]);
+    jobs.submit("start");
+    jobs.settle();
+    jobs.exit(0);
+    let a = jobs.tasks().into_iter().find(|it| it.name == "a").unwrap();
+    jobs.cluster.report(&a, TaskState::Failed, None);
+    jobs.settle();
+    if let Some(status) = status_of_b {
+        jobs.exit(status);
+    }
+    jobs
+}
+
+fn retry_after_change(jobs: &mut Jobs, job: &str, change: Value) -> Result<(), Error> {
+    jobs.request(&Request::Apply(change)).unwrap();
+    jobs.request(&Request::Retry(job_id(job), "latest".into()))?;
+    jobs.settle();
+    Ok(())
+}
+
+#[test]
+fn a_retry_keeps_the_order_of_the_newest_definitions() {
+    for (status_of_b, change, order) in [
+        (Some(1), child("a", &["start", "b"]), ["b.0", "a.0"]),
+        (None, child("a", &["b"]), ["b.0", "a.0"]),
+        (Some(0), child("b", &["a"]), ["a.0", "b.0"]),
+    ] {
+        let mut jobs = failed_fork(status_of_b);
+        retry_after_change(&mut jobs, "a", change).unwrap();
+        for task in order {
+            assert_eq!(jobs.running(), [task]);
+            jobs.exit(0);
+        }
+    }
+}
+
+#[test]
+fn a_retry_waits_for_no_dependency_that_was_dropped() {
+    let mut jobs = Jobs::new(&[job("a", json!({})), child("b", &["a"])]);
+    jobs.submit("a");
+    jobs.settle();
+    jobs.exit(1);
+    let reversed = json!([child("a", &["b"]), child("b", &[])]);
+    retry_after_change(&mut jobs, "a", reversed).unwrap();
+    assert_eq!(jobs.running(), ["b.0"]);
+}
+
+#[test]
+fn a_retry_is_refused_if_it_cannot_keep_the_new_order() {
+    let outside = json!([job("new", json!({})), child("a", &["start", "new"])]);
+    let reversed = json!([child("a", &["b"]), child("b", &[])]);
+    let refusal = retry_after_change(&mut failed_fork(Some(0)), "a", outside).unwrap_err();
+    assert!(refusal.to_string().contains("now depends on 'new'"));
+
+    let mut cleanup = child("b", &["a"]);
+    cleanup["dependencies"][0]["condition"] = json!("done");
+    let mut jobs = Jobs::new(&[job("a", json!({})), cleanup]);
+    jobs.submit("a");
+    jobs.settle();
+    [1, 0].into_iter().for_each(|it| jobs.exit(it));
+    let refusal = retry_after_change(&mut jobs, "a", reversed).unwrap_err();
+    assert!(refusal.to_string().contains("contradict the order"));
+}
+
+#[test]
+fn a_dependency_that_was_left_out_stays_so_in_the_retry_of_a_changed_job() {
+    let mut jobs = Jobs::new(&[job("a", json!({})), child("b", &["a"])]);
+    jobs.submit("b");
+    jobs.settle();
+    jobs.exit(1);
+    let mut corrected = child("b", &["a"]);
+    corrected["run"]["cmd"] = json!("work better");
+    retry_after_change(&mut jobs, "b", corrected).unwrap();
+    assert_eq!(jobs.running(), ["b.0"]);
+}
