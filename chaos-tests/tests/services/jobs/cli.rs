@@ -192,6 +192,31 @@ async fn a_failed_script_leaves_its_attempts_and_values_and_is_named_to_the_next
 }
 
 #[tokio::test]
+async fn output_that_the_agent_has_removed_is_reported_as_that() {
+    let flags = [
+        "--agent-flag=--gc-delay=1secs",
+        "--agent-flag=--disk-watch-interval=1secs",
+    ];
+    let (cluster, client) = one_master(&flags).await;
+    client.start(job("load", json!({"cmd": "exit 3"}))).await;
+    let ended = client.ended_run("load").await;
+    let task = ended["attempts"][0]["taskId"].as_str().unwrap();
+    let operator = Operator::for_masters(cluster.masters());
+    for (command, args) in [
+        ("job", &["logs", "load"][..]),
+        ("job", &["logs", "load", "--tail=1"][..]),
+        ("job", &["logs", "load", "--follow"][..]),
+        ("logs", &[task][..]),
+    ] {
+        eventually(async || {
+            let output = operator.regency(command, args).await;
+            assert_contains(&text(&output.stderr), &["its sandbox was removed, after"]);
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn a_paused_pipeline_is_backfilled_in_order_with_its_outputs() {
     let (cluster, client) = one_master(&["--master-flag=--job-output-bytes-max=64"]).await;
     let ledger = cluster.dir().join("ledger");

@@ -247,6 +247,7 @@ impl<'a> Follower<'a> {
             if attempt.state == RunState::Lost {
                 task.abort();
             } else if let Err(error @ CopyError::Unreadable { .. }) = task.await? {
+                logs::print_stored_stderr(run, &attempt.task_id)?;
                 print_to_stderr(&format!("{}: {error}", run.job))?;
             }
         }

@@ -25,6 +25,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The same for a file that does not exist; a master may lag, and an agent may be rotating it.
 const MISSING_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The words by which an agent's 404 differs from that of a master which does not know the agent.
+const MISSING_ON_AGENT: &str = "there is no '";
+
 /// The end of a file in which its last lines are looked for.
 const TAIL_BYTES: u64 = 1 << 20;
 
@@ -83,6 +86,8 @@ pub(crate) struct SandboxReader {
     files_route: String,
     /// The query parameter that names the file.
     path_parameter: String,
+    /// The URL that lists its directory.
+    directory_url: String,
     file: String,
     offset: u64,
     filter: Option<TerminalFilter>,
@@ -104,10 +109,11 @@ impl SandboxReader {
     pub(crate) fn new(client: &OperatorClient, sandbox: &Sandbox, file: &str) -> Self {
         let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let path = encode(&format!("{}/{file}", sandbox.path));
-        let agent = encode(&sandbox.agent);
+        let files_route = routes::agent_files(&encode(&sandbox.agent));
         Self {
             client: client.clone(),
-            files_route: routes::agent_files(&agent),
+            directory_url: format!("{files_route}/browse?path={}", encode(&sandbox.path)),
+            files_route,
             path_parameter: format!("path={path}"),
             file: file.to_owned(),
             offset: 0,
@@ -134,7 +140,11 @@ impl SandboxReader {
         loop {
             // Checked before the request, so that the response includes everything written before the end.
             let had_ended = *ended.borrow_and_update();
-            match self.read_chunk().await {
+            let outcome = self.read_chunk().await;
+            if had_ended && matches!(outcome, ReadOutcome::Missing(_)) {
+                self.check_sandbox_exists().await?;
+            }
+            match outcome {
                 ReadOutcome::Data(data) => {
                     let filtered = self.filter.as_mut().map(|it| it.filter(&data));
                     sink.write_all(filtered.as_deref().unwrap_or(&data))
@@ -173,6 +183,16 @@ impl SandboxReader {
         }
     }
 
+    /// Fails if the agent says that the whole sandbox is missing, so that no file of it is worth waiting for.
+    async fn check_sandbox_exists(&self) -> Result<(), CopyError> {
+        match self.get(&self.directory_url, &[]).await {
+            Ok((_, response)) if response.status == 404 => Err(self.unreadable(
+                "its sandbox was removed, after the agent's --gc-delay or to free its disk; or it has not started".to_owned(),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     fn unreadable(&self, reason: String) -> CopyError {
         let file = self.file.clone();
         CopyError::Unreadable { file, reason }
@@ -203,7 +223,11 @@ impl SandboxReader {
                     continue;
                 }
                 ReadOutcome::NothingNew => break,
-                ReadOutcome::Failed(reason) | ReadOutcome::Missing(reason) => reason,
+                ReadOutcome::Missing(reason) => {
+                    self.check_sandbox_exists().await?;
+                    reason
+                }
+                ReadOutcome::Failed(reason) => reason,
                 ReadOutcome::Denied(denied) => denied.to_string(),
             };
             return Err(self.unreadable(reason));
@@ -228,8 +252,8 @@ impl SandboxReader {
         }
     }
 
-    /// Sends a GET request to one master after another, until a response is neither a 404 nor a server error. Returns
-    /// that master's address and its response.
+    /// Sends a GET request to one master after another, until a response is neither a master's own 404 nor a server
+    /// error. Returns that master's address and its response.
     ///
     /// If there is no such response, the error is the outcome of the read: `Missing` if all masters responded with 404,
     /// and otherwise `Failed`.
@@ -242,7 +266,9 @@ impl SandboxReader {
         let send = |master: String| async move {
             match http.get_with(&master, url, headers, REQUEST_TIMEOUT).await {
                 // A master that lags may not know the agent.
-                Ok(response) if response.status == 404 => {
+                Ok(response)
+                    if response.status == 404 && !response.text().contains(MISSING_ON_AGENT) =>
+                {
                     Err(ReadOutcome::Missing(response.text()))
                 }
                 Ok(response) if response.status.is_server_error() => {
@@ -293,6 +319,7 @@ impl SandboxReader {
                 self.skip_to_retained().await
             }
             416 => ReadOutcome::NothingNew,
+            404 => ReadOutcome::Missing(response.text()),
             _ => ReadOutcome::Failed(response.text()),
         }
     }

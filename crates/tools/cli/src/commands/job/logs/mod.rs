@@ -122,7 +122,7 @@ fn check_selection(run: &Run, selection: LogSelection) -> anyhow::Result<()> {
 }
 
 /// Prints the end of a task's stderr, if the masters have kept it.
-fn print_stored_stderr(run: &Run, task_id: &str) -> std::io::Result<()> {
+pub(super) fn print_stored_stderr(run: &Run, task_id: &str) -> std::io::Result<()> {
     let attempt = run.attempts.iter().find(|it| it.task_id == task_id);
     let Some(stored_stderr) = attempt.and_then(|it| it.stderr.as_ref()) else {
         return Ok(());
