@@ -13,7 +13,7 @@ const MIXED_FLOORS: Floors = &[
     ("W1: a volume is destroyed", 18),
     ("W1: an instance returns to its data", 81),
     ("W1: an instance starts without its data", 6),
-    ("W10: a job without retries starts", 10),
+    ("W11: a job without retries starts", 10),
     ("W2: a kill leaves exactly the minimum", 84),
     ("W2: an instance is stopped before its successor starts", 70),
     ("W3: an exclusive process starts", 158),

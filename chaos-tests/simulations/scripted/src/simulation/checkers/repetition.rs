@@ -1,4 +1,4 @@
-//! The checker of W10: a job that has no retries and is not preemptible starts each index once.
+//! The checker of W11: a job that has no retries and is not preemptible starts each index once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,9 +27,9 @@ impl Checker for RepetitionChecker {
                 if self.retried.contains(run.id.as_str()) {
                     return Ok(());
                 }
-                world.count("W10: a job without retries starts");
+                world.count("W11: a job without retries starts");
                 let first = *self.started.entry((run, index)).or_insert(process.pid);
-                require(first == process.pid, "W10 second start", || {
+                require(first == process.pid, "W11 second start", || {
                     format!("{process} repeats process {first}")
                 })?;
             }
