@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Counts the elections of real masters whose packets to each other are delayed and lost. Needs root and iproute2.
 
 Each BINARY runs clusters of three masters, all at the same time. No master fails, so every election is spurious.
@@ -9,7 +8,6 @@ from __future__ import annotations
 import argparse
 import fcntl
 import heapq
-import json
 import os
 import random
 import select
@@ -20,10 +18,15 @@ import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
-from http.client import HTTPConnection, HTTPException
+from contextlib import ExitStack
+from http.client import HTTPException
 from pathlib import Path
 from statistics import median
+
+from harness.cluster import Cluster, Host, Ports
+from harness.http import Json, Refusal
+from harness.status import leader_status
+from harness.wait import until
 
 # Masters listen on NEAR and know each other as FAR, which is behind the tun device. RFC 2544 reserves both.
 NEAR = "198.18.0.1"
@@ -37,7 +40,6 @@ IFF_NO_PI = 0x1000
 MASTERS = (1, 2, 3)
 FIRST_PORT = 20000
 WRITE_INTERVAL_SECONDS = 0.05
-PATIENCE_SECONDS = 60
 
 
 class LossyLink:
@@ -84,59 +86,45 @@ class LossyLink:
         )
 
 
-class Cluster:
-    def __init__(self, binary: str, timing: str, number: int, host: str) -> None:
+class Contender(Cluster):
+    def __init__(
+        self, binary: str, timing: str, flags: list[str], number: int, host: Host, parent: Path, stack: ExitStack
+    ) -> None:
+        firsts = {node: FIRST_PORT + 10 * number + 3 * node for node in MASTERS}
+        ports = {node: Ports(raft=port + 1, http=port, agent=port + 2) for node, port in firsts.items()}
+        super().__init__(Path(binary), parent / str(number), stack, {f"m{node}": host for node in MASTERS}, ports)
+        self.environment = {**os.environ, **self.environment}
         self.binary = binary
         self.timing = timing
-        self.host = host
-        self.ports = {node: FIRST_PORT + 10 * number + 3 * node for node in MASTERS}
-        self.processes: dict[Path, subprocess.Popen[bytes]] = {}
+        self.flags = flags
 
-    def start(self, directory: Path, peer_host: str, master_flags: list[str]) -> None:
-        peers = ",".join(f"{node}={peer_host}:{port + 1}:{port}:{port + 2}" for node, port in self.ports.items())
-        for node, port in self.ports.items():
-            command = [self.binary, "master", f"--id={node}", f"--data-dir={directory}/{port}", f"--ip={self.host}"]
-            command += [f"--peers={peers}", "--bootstrap", f"--timing={self.timing}", *master_flags]
-            log = directory / f"{port}.log"
-            with log.open("wb") as output:
-                self.processes[log] = subprocess.Popen(command, stdout=output, stderr=output)
+    def master_flags(self, node: int) -> list[str]:
+        return [f"--timing={self.timing}", *self.flags]
 
-    def stop(self) -> None:
-        for process in self.processes.values():
-            process.kill()
-        for process in self.processes.values():
-            process.wait()
+    def write(self, node: int, weight: int) -> bool:
+        """Failures are expected during elections, and show as gaps between writes."""
+        try:
+            self.master(node).request("PUT", "/weights", [{"role": "bench", "weight": weight}])
+        except (OSError, HTTPException, Refusal):
+            return False
+        return True
 
-    def request(self, node: int, method: str, path: str, body: str | None = None) -> bytes | None:
-        """The body of a successful answer. Others are expected during elections, and show as gaps between writes."""
-        with closing(HTTPConnection(self.host, self.ports[node], timeout=PATIENCE_SECONDS)) as connection:
-            try:
-                connection.request(method, path, body, {"Content-Type": "application/json"})
-                response = connection.getresponse()
-                return response.read() if response.status == 200 else None
-            except (OSError, HTTPException):
-                return None
+    def leader_status(self) -> Json:
+        def look() -> Json | None:
+            for name, process in self.processes.items():
+                assert process.poll() is None, (
+                    f"a master of {self.binary} exited:\n{self.log(name).read_text()[-1000:]}"
+                )
+            return leader_status(map(self.master, MASTERS))
 
-    def leader_status(self) -> dict:
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while time.monotonic() < deadline:
-            for log, process in self.processes.items():
-                if process.poll() is not None:
-                    sys.exit(f"error: a master of {self.binary} exited:\n{log.read_text()[-1000:]}")
-            for node in MASTERS:
-                status = json.loads(self.request(node, "GET", "/regency/status") or "{}")
-                if status.get("serving"):
-                    return status
-            time.sleep(WRITE_INTERVAL_SECONDS)
-        sys.exit(f"error: no master of {self.binary} serves after {PATIENCE_SECONDS} s")
+        return until(f"a master of {self.binary} serves", look, interval=WRITE_INTERVAL_SECONDS)
 
     def measure(self, seconds: float) -> str:
         first = self.leader_status()
         last = first
         times = [time.monotonic()]
         while time.monotonic() < times[0] + seconds:
-            weights = json.dumps([{"role": "bench", "weight": len(times) + 1}])
-            is_written = self.request(last["node_id"], "PUT", "/weights", weights) is not None
+            is_written = self.write(last["node_id"], len(times) + 1)
             if is_written:
                 times.append(time.monotonic())
             if not is_written or len(times) % 20 == 0:
@@ -173,19 +161,18 @@ def parse_flags() -> argparse.Namespace:
 def run(flags: argparse.Namespace, directory: Path) -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     link = None if flags.loopback else LossyLink(flags)
-    host = NEAR if link else "127.0.0.1"
+    host = Host(name=FAR, ip=NEAR) if link else Host()
     variants = [(binary, timing) for timing in flags.timings.split(",") for binary in flags.binaries]
-    clusters = [Cluster(binary, timing, number, host) for number, (binary, timing) in enumerate(variants)]
-    with ThreadPoolExecutor(len(clusters)) as threads:
-        try:
-            for cluster in clusters:
-                cluster.start(directory, FAR if link else host, flags.master_flag)
-            for cluster in clusters:
-                cluster.leader_status()
-            print(*threads.map(lambda cluster: cluster.measure(flags.seconds), clusters), sep="\n")
-        finally:
-            for cluster in clusters:
-                cluster.stop()
+    with ThreadPoolExecutor(len(variants)) as threads, ExitStack() as stack:
+        clusters = [
+            Contender(binary, timing, flags.master_flag, number, host, directory, stack)
+            for number, (binary, timing) in enumerate(variants)
+        ]
+        for cluster in clusters:
+            cluster.start_masters()
+        for cluster in clusters:
+            cluster.leader_status()
+        print(*threads.map(lambda cluster: cluster.measure(flags.seconds), clusters), sep="\n")
     if link:
         print(link.summary())
 
@@ -199,7 +186,7 @@ def main() -> None:
     if flags.keep:
         flags.keep.mkdir()
     with tempfile.TemporaryDirectory(prefix="regency-elections-") as scratch:
-        run(flags, flags.keep or Path(scratch))
+        run(flags, (flags.keep or Path(scratch)).resolve())
 
 
 if __name__ == "__main__":

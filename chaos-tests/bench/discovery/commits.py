@@ -10,7 +10,7 @@ from functools import partial
 
 from followers import Followers, following
 from report import Figures, compare, percentile
-from testbed import MASTER_IPS, Testbed, connect, get, put_app
+from testbed import Testbed, connect, get, put_app
 
 WRITERS = (1, 8)
 
@@ -32,14 +32,14 @@ def write(leader: str, tag: str, deadline: float, apps: list[str]) -> list[float
 def counters(testbed: Testbed, leader: str, followers: Followers) -> Figures:
     return {
         "commits a second": get(leader, "/regency/status")["committed_index"],
-        "CPU of the masters, cores": testbed.cpu_seconds(*MASTER_IPS),
+        "CPU of the masters, cores": testbed.cpu_seconds(*(f"m{node}" for node in testbed.ports)),
         "CPU of the followers, cores": followers.cpu_seconds(),
         "CPU of the writers, cores": time.process_time(),
     }
 
 
 def measure(testbed: Testbed, apps: list[str], seconds: int, n_writers: int, n_followers: int) -> Figures:
-    leader = testbed.leader()
+    leader = testbed.leader_address()
     tag = uuid.uuid4().hex[:8]
     shares = [apps[n::n_writers] for n in range(n_writers)]
     with following(n_followers, leader) as followers, ThreadPoolExecutor(n_writers) as pool:
@@ -48,7 +48,7 @@ def measure(testbed: Testbed, apps: list[str], seconds: int, n_writers: int, n_f
         latencies = list(itertools.chain(*pool.map(partial(write, leader, tag, began + seconds), shares)))
         elapsed = time.monotonic() - began
         after = counters(testbed, leader, followers)
-    assert testbed.leader() == leader, "the leader changed"
+    assert testbed.leader_address() == leader, "the leader changed"
     assert tag in json.dumps(get(leader, "/regency/endpoints")), "the writes did not change the list"
     return {
         "writes a second": len(latencies) / elapsed,

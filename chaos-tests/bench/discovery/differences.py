@@ -3,8 +3,9 @@
 import re
 from typing import Optional
 
+from harness.http import Json
 from observations import RECORD_TYPES, Observation
-from testbed import AGENT_IPS, Json
+from testbed import AGENT_IPS
 from workloads import TASKS, UNDECLARED_PORTS
 
 SETTINGS = "`/v1/config`, `/v1/version`"

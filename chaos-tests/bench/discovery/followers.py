@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from multiprocessing.connection import Connection
 
-from testbed import MASTER_IPS, PATIENCE, SLEEPER, connect, cpu_seconds, put_app, request
+from testbed import MASTER_IPS, PATIENCE, SLEEPER, connect, cpu_seconds, put_app
 
 REQUEST = b"GET /regency/endpoints?follow=true HTTP/1.1\r\nHost: master\r\n\r\n"
 READ_BYTES = 1 << 16
@@ -88,7 +88,7 @@ class Followers:
         with connect(leader) as connection:
             put_app(connection, marker, SLEEPER | {"instances": 0})
             self.receive()
-            request(connection, "DELETE", f"/v2/apps{marker}")
+            connection.request("DELETE", f"/v2/apps{marker}")
 
 
 @contextmanager

@@ -7,9 +7,11 @@ import shlex
 from argparse import Namespace
 from functools import partial
 
+from harness.cluster import LOOPBACK
+from harness.http import Json
+from harness.wait import eventually
 from report import Figures, compare
-from testbed import LOOPBACK, MASTERS, PATIENCE, Json, Testbed, get, output
-from wait import eventually
+from testbed import MASTERS, PATIENCE, Testbed, get, output
 
 COMMON_SETTINGS = """
 global

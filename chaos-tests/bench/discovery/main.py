@@ -61,8 +61,9 @@ def run_part(part: str, options: argparse.Namespace) -> bool:
     directory = Path(tempfile.mkdtemp(prefix="discovery-bench-"))
     try:
         with ExitStack() as stack:
-            testbed = Testbed(options.binary.resolve(), directory, stack)
+            testbed = Testbed(options.binary, directory, stack)
             testbed.start_masters()
+            testbed.leader_address()
             PARTS[part](testbed, options)
     except Exception:
         traceback.print_exc()

@@ -29,7 +29,7 @@ def create_cgroup(testbed: Testbed) -> Path:
 
 def uncached_copy(testbed: Testbed) -> Path:
     """A page is charged to the group that reads it first."""
-    copy = Path(shutil.copy(testbed.binary, testbed.directory))
+    copy = Path(shutil.copy(testbed.program, testbed.directory))
     with copy.open("rb") as file:
         os.fsync(file.fileno())
         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)

@@ -3,9 +3,10 @@
 import itertools
 import time
 from argparse import Namespace
-from http.client import HTTPConnection
 
 from followers import following
+from harness.http import Client
+from harness.wait import until
 from report import header, percentile, row
 from testbed import DNS_PORT, MASTERS, PATIENCE, Testbed, connect, put_app, resolve
 
@@ -19,23 +20,21 @@ def has_address(app: str) -> bool:
     return bool(response.answer)
 
 
-def withdraw(leader: HTTPConnection, app: str, pause: float) -> tuple[float, float]:
+def withdraw(leader: Client, app: str, pause: float) -> tuple[float, float]:
     """The milliseconds until the leader's response, and until the change in DNS."""
     time.sleep(pause)
     assert has_address(app), f"{app} has no address"
     began = time.monotonic()
     put_app(leader, app, {"instances": 0})
     acknowledged = time.monotonic()
-    while has_address(app):
-        assert time.monotonic() < began + PATIENCE, f"{app} keeps its address"
-        time.sleep(0.001)
+    until(f"{app} has lost its address", lambda: not has_address(app), PATIENCE, interval=0.001)
     return (acknowledged - began) * 1000, (time.monotonic() - began) * 1000
 
 
 def run(testbed: Testbed, options: Namespace) -> None:
     cases = list(itertools.product((0, options.followers), PAUSES))
     apps = [f"/app-{n}" for n in range(len(cases) * options.samples)]
-    leader = testbed.leader()
+    leader = testbed.leader_address()
     testbed.start_agents()
     testbed.deploy({app: {"shutdownDelaySeconds": 3600, "labels": {"REGENCY_MIN_UPTIME_SECONDS": "0"}} for app in apps})
     testbed.await_serving(len(apps))
@@ -47,4 +46,4 @@ def run(testbed: Testbed, options: Namespace) -> None:
         requests = [it[0] for it in samples]
         delays = [it[1] for it in samples]
         row(case, n_followers, *(percentile(delays, it) for it in (50, 90, 100)), percentile(requests, 50))
-    assert testbed.leader() == leader, "the leader changed"
+    assert testbed.leader_address() == leader, "the leader changed"

@@ -5,10 +5,11 @@ from argparse import Namespace
 from functools import partial
 from pathlib import Path
 
+from harness.cluster import LOOPBACK
+from harness.wait import eventually
 from report import Figures, compare
 from simulated_master import SimulatedMaster, real_list
-from testbed import DISCOVERY, DNS_PORT, LOOPBACK, PATIENCE, Testbed, get, output, resolve
-from wait import eventually
+from testbed import DISCOVERY, DNS_PORT, PATIENCE, Testbed, get, output, resolve
 
 PORTS = {"discovery": DNS_PORT, "dnsmasq": 8054}
 NAMES = {"A": "app-{}.shop.marathon.mesos.", "SRV": "_http._app-{}.shop._tcp.marathon.mesos."}
@@ -28,7 +29,7 @@ def start_dnsmasq(testbed: Testbed, names: list[str]) -> None:
     testbed.spawn("dnsmasq", "dnsmasq", "--keep-in-foreground", "--pid-file", "--log-facility=-", "-C", config)
 
     def has_started() -> None:
-        log = (testbed.directory / "dnsmasq.log").read_text()
+        log = testbed.log("dnsmasq").read_text()
         assert f"[{testbed.processes['dnsmasq'].pid}]: read {hosts_file}" in log, log
 
     eventually(has_started, PATIENCE)

@@ -3,19 +3,22 @@
 import asyncio
 import json
 import os
+import shutil
 from argparse import Namespace
 from collections import Counter
 from pathlib import Path
 
 import observations
 from differences import Differences
+from harness import CHECKOUT
+from harness.cluster import LOOPBACK
+from harness.wait import eventually
 from observations import Observation
 from report import header, row
-from testbed import DISCOVERY, DNS_PORT, LOOPBACK, MASTERS, PATIENCE, Testbed, get
-from wait import eventually
+from testbed import DISCOVERY, DNS_PORT, MASTERS, PATIENCE, Testbed, get
 from workloads import launch_tasks, start_builtin_workloads
 
-MANUAL = Path(__file__).resolve().parents[3] / "docs/workloads/dns.md"
+MANUAL = CHECKOUT / "docs/workloads/dns.md"
 PEER_DNS_PORT = 8054
 PEER_HTTP_PORT = 8124
 PEER = f"{LOOPBACK}:{PEER_HTTP_PORT}"
@@ -42,7 +45,8 @@ def start_mesos_dns(testbed: Testbed) -> None:
         "RecurseOn": False,
         "Resolvers": [],
     }
-    testbed.spawn("mesos-dns", os.environ["MESOS_DNS"], "-config", testbed.write("config.json", json.dumps(settings)))
+    program = Path(shutil.which(os.environ["MESOS_DNS"])).resolve()
+    testbed.spawn("mesos-dns", program, "-config", testbed.write("config.json", json.dumps(settings)))
     eventually(lambda: get(PEER, "/v1/version"), PATIENCE)
 
 
@@ -90,7 +94,7 @@ def compare(testbed: Testbed) -> None:
 
 
 async def compare_with_framework(testbed: Testbed) -> None:
-    framework = await launch_tasks(testbed.leader())
+    framework = await launch_tasks(testbed.leader_address())
     try:
         await asyncio.to_thread(compare, testbed)
     finally:

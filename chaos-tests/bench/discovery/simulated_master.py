@@ -8,12 +8,15 @@ import uuid
 from ipaddress import IPv4Address
 from typing import Optional
 
-from testbed import AGENT_IPS, DISCOVERY, LOOPBACK, MASTER_IPS, Json, Testbed, get
-from wait import eventually
+from harness.cluster import LOOPBACK
+from harness.http import Json
+from harness.wait import eventually
+from testbed import DISCOVERY, Testbed, get
 
 PLACEHOLDER = "original"
 FIRST_AGENT = IPv4Address("127.1.0.1")
 FIRST_STABLE_PORT = 21000
+FOLLOWER_SECONDS_MAX = 150
 
 
 def real_list(testbed: Testbed) -> Json:
@@ -27,8 +30,8 @@ def real_list(testbed: Testbed) -> Json:
     listing = testbed.await_stable_ports(1)
     listing["apps"] = [it for it in listing["apps"] if it["id"] == app]
     assert listing["apps"][0]["routes"], listing
-    for ip in AGENT_IPS + MASTER_IPS:
-        testbed.stop(ip)
+    for name in reversed(testbed.hosts):
+        testbed.stop(name)
     return listing
 
 
@@ -113,4 +116,4 @@ class SimulatedMaster:
             assert health["index"] == self.index, health
             assert health["endpoints"] == sum(map(len, self.endpoints)), health
 
-        eventually(check)
+        eventually(check, FOLLOWER_SECONDS_MAX)

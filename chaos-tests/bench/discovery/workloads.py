@@ -2,9 +2,10 @@
 
 import asyncio
 
-from client import Framework
-from testbed import AGENT_IPS, PATIENCE, SLEEPER, Json, Testbed, connect, get, request
-from wait import eventually
+from harness.framework import Framework
+from harness.http import Json
+from harness.wait import eventually
+from testbed import AGENT_IPS, PATIENCE, SLEEPER, Testbed, connect, get
 
 HTTP_PORT = {"port": 0, "name": "http"}
 ON_BOTH_AGENTS = {"instances": 2, "constraints": [["hostname", "UNIQUE"]]}
@@ -83,13 +84,13 @@ async def launch_tasks(leader: str) -> Framework:
 def start_builtin_workloads(testbed: Testbed) -> Json:
     """Returns the endpoint of the unhealthy instance, when all tasks run and all others serve."""
     testbed.deploy(APPS)
-    with connect(testbed.leader()) as connection:
-        request(connection, "PUT", "/regency/jobs/reports.nightly", {"run": SLEEPER})
-        request(connection, "POST", "/regency/jobs/reports.nightly/runs")
+    with connect(testbed.leader_address()) as connection:
+        connection.request("PUT", "/regency/jobs/reports.nightly", {"run": SLEEPER})
+        connection.request("POST", "/regency/jobs/reports.nightly/runs")
     n_tasks = len(TASKS) + sum(it.get("instances", 1) for it in APPS.values()) + 1
 
     def all_run() -> None:
-        states = [(it["name"], it["state"]) for it in get(testbed.leader(), "/master/tasks")["tasks"]]
+        states = [(it["name"], it["state"]) for it in get(testbed.leader_address(), "/master/tasks")["tasks"]]
         assert [state for _, state in states] == ["TASK_RUNNING"] * n_tasks, states
 
     eventually(all_run, PATIENCE)

@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 
 import systems
-from systems import Shape, System, until
+from systems import Shape, System, wait
 
 CLUSTERS = {"regency": systems.regency, "nomad": systems.nomad}
 
@@ -28,7 +28,7 @@ Figures = dict[str, float]
 
 
 def await_success(system: System, job: str) -> float:
-    return until(f"{job} has succeeded", partial(system.succeeded_at, job))
+    return wait(f"{job} has succeeded", partial(system.succeeded_at, job))
 
 
 def throughput(system: System, _: Path, jobs: int, clients: int) -> Figures:
@@ -61,7 +61,7 @@ def latency(system: System, directory: Path, samples: int) -> Figures:
         began = time.time_ns()
         system.submit(name, f"date +%s%N >{shlex.quote(str(stamp))}")
         # Requests would compete with the start.
-        until(f"{name} has started", stamp.exists)
+        wait(f"{name} has started", stamp.exists)
         await_success(system, name)
         delays.append((int(stamp.read_text()) - began) / 1e6)
     return {

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Benchmarks of writes and of the stores. docs/benchmarks/store.md has the method."""
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from systems import PATIENCE_SECONDS, Shape, System, regency, until
+from systems import PATIENCE_SECONDS, Shape, System, regency, wait
 
 CLIENTS = 32
 JOBS = 1000
@@ -33,7 +32,7 @@ def cluster(program: str, masters: int, *flags: str) -> Iterator[System]:
             status = system.request("GET", "/regency/status")
             return status["feature_level"] == status["feature_level_max"]
 
-        until("the feature level is raised", is_upgraded)
+        wait("the feature level is raised", is_upgraded)
         yield system
 
 
@@ -112,14 +111,14 @@ def apps(flags: argparse.Namespace) -> None:
         for system, count in (small, 100), (large, 10_000):
             for first in range(0, count, 100):
                 system.request("PUT", "/v2/apps", [{**app, "id": f"a{first + n}"} for n in range(100)])
-            until("all are deployed", lambda system=system: not system.request("GET", "/v2/deployments"))
+            wait("all are deployed", lambda system=system: not system.request("GET", "/v2/deployments"))
             costs[system] = 0.0
         for turn in range(5):
             for system in costs:
                 before = cpu_ms(system)
                 for n in range(10):
                     system.request("PUT", f"/v2/apps/b{turn}-{n}", app)
-                until("they are deployed", lambda system=system: not system.request("GET", "/v2/deployments"))
+                wait("they are deployed", lambda system=system: not system.request("GET", "/v2/deployments"))
                 costs[system] += (cpu_ms(system) - before) / 50
         print(f"{costs[small]:.2f} ms beside 100, {costs[large]:.2f} beside 10,000: {costs[large] / costs[small]:.2f}")
 

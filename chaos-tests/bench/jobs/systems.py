@@ -3,35 +3,29 @@
 from __future__ import annotations
 
 import json
-import os
-import select
 import signal
-import subprocess
 import threading
-import time
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
-from http.client import HTTPConnection
+from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
+
+from harness.http import Client, Refusal
+from harness.local_cluster import LocalCluster
+from harness.wait import until
+from harness.workspace import running
 
 PATIENCE_SECONDS = 300
 POLL_SECONDS = 0.05
 REMOVALS_PER_REFUSAL = 20
 TASK_MEMORY_MIB = 32
+JOBS_FEATURE_LEVEL = 8
 # Nomad counts processors in MHz.
 TASK_MHZ = 100
-
-T = TypeVar("T")
-
-
-class Refusal(Exception):
-    def __init__(self, request: str, status: int, body: str) -> None:
-        super().__init__(f"{request}: {status} {body}")
-        self.status = status
 
 
 @dataclass(frozen=True)
@@ -41,14 +35,7 @@ class Shape:
     slots: int
 
 
-def until(what: str, look: Callable[[], T | None]) -> T:
-    """The first result of `look` that is true."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (found := look()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out waiting until {what}")
-        time.sleep(POLL_SECONDS)
-    return found
+wait = partial(until, seconds=PATIENCE_SECONDS, interval=POLL_SECONDS)
 
 
 class System(ABC):
@@ -63,23 +50,9 @@ class System(ABC):
         self._threads = threading.local()
 
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
-        if not hasattr(self._threads, "connection"):
-            self._threads.connection = HTTPConnection(self.address, timeout=PATIENCE_SECONDS)
-        connection = self._threads.connection
-        content = None if body is None else json.dumps(body).encode()
-        # Servers close connections that are idle.
-        if connection.sock and select.select([connection.sock], [], [], 0)[0]:
-            connection.close()
-        try:
-            connection.request(method, path, content, {"Content-Type": "application/json"})
-            response = connection.getresponse()
-        except OSError:
-            connection.close()
-            raise
-        text = response.read().decode()
-        if response.status >= 300:
-            raise Refusal(f"{method} {path}", response.status, text)
-        return json.loads(text)
+        if not hasattr(self._threads, "client"):
+            self._threads.client = Client(self.address, timeout=PATIENCE_SECONDS).connected()
+        return self._threads.client.call(method, path, body)
 
     def leader_peak_mib(self) -> float:
         status = Path(f"/proc/{self.leader_pid}/status").read_text()
@@ -111,17 +84,19 @@ class Regency(System):
 
     def _write(self, method: str, path: str, body: object) -> None:
         """Repeats a request while the store is full."""
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while True:
+
+        def is_written() -> bool:
             try:
                 self.request(method, path, body)
-                return
             except Refusal as refusal:
-                if refusal.status != 403 or time.monotonic() > deadline:
+                if refusal.status != 403:
                     raise
                 self.refusals.append(path)
                 self._make_room()
-                time.sleep(10 * POLL_SECONDS)
+                return False
+            return True
+
+        wait(f"{method} {path} is not refused", is_written, interval=10 * POLL_SECONDS)
 
     def _make_room(self) -> None:
         """Removes the oldest jobs that have succeeded, since each keeps its last run for ever."""
@@ -174,19 +149,6 @@ class Nomad(System):
         return self.request("GET", "/v1/agent/self")["stats"]["nomad"]["leader"] == "true"
 
 
-@contextmanager
-def process(command: list[str], **options: Any) -> Iterator[subprocess.Popen[bytes]]:  # noqa: ANN401
-    with subprocess.Popen(command, **options) as child:
-        try:
-            yield child
-        finally:
-            child.send_signal(signal.SIGINT)
-            try:
-                child.communicate(timeout=60)
-            except subprocess.TimeoutExpired:
-                child.kill()
-
-
 def leader(servers: list[System]) -> System:
     def look() -> System | None:
         try:
@@ -194,25 +156,22 @@ def leader(servers: list[System]) -> System:
         except (ConnectionError, Refusal):
             return None
 
-    return until("there is a leader", look)
+    return wait("there is a leader", look)
 
 
 @contextmanager
 def regency(program: str, shape: Shape, directory: Path, *master_flags: str) -> Iterator[System]:
-    command = [program, "local", "--json", "--no-demo", "--no-restart", "--port-base=0", "--agents=1"]
-    command += [
+    flags = [
+        "--agents=1",
         f"--masters={shape.servers}",
         f"--agent-resources=cpus:{shape.slots};mem:{2 * shape.slots * TASK_MEMORY_MIB};disk:8192",
         # Nomad's raw_exec sets no limits either.
         "--agent-flag=--isolation=process",
         *(f"--master-flag={it}" for it in master_flags),
     ]
-    with process(command, stdout=subprocess.PIPE, env={**os.environ, "TMPDIR": str(directory)}) as local:
-        if not (line := local.stdout.readline()):
-            raise RuntimeError("the cluster did not start")
-        system = leader([Regency(it["http"], it["pid"]) for it in json.loads(line)["masters"]])
-        until("the cluster has jobs", lambda: system.request("GET", "/regency/status")["feature_level"] >= 8)
-        yield system
+    with LocalCluster(program, *flags, TMPDIR=str(directory)) as cluster:
+        master = cluster.leader(JOBS_FEATURE_LEVEL)
+        yield Regency(master["http"], master["pid"])
 
 
 def nomad_settings(number: int, shape: Shape, directory: Path) -> dict[str, Any]:
@@ -264,11 +223,11 @@ def nomad(program: str, shape: Shape, directory: Path) -> Iterator[System]:
         def start(number: int) -> System:
             settings, file = nomad_settings(number, shape, directory), directory / f"node-{number}.json"
             file.write_text(json.dumps(settings))
-            log = stack.enter_context(file.with_suffix(".log").open("wb"))
-            child = stack.enter_context(process([program, "agent", f"-config={file}"], stdout=log, stderr=log))
+            command = [program, "agent", f"-config={file}"]
+            child = stack.enter_context(running(command, signal.SIGINT, log=file.with_suffix(".log")))
             return Nomad(f"127.0.0.1:{settings['ports']['http']}", child.pid)
 
         system = leader([start(number) for number in range(shape.servers)])
         start(shape.servers)
-        until("the client is ready", lambda: any(it["Status"] == "ready" for it in system.request("GET", "/v1/nodes")))
+        wait("the client is ready", lambda: any(it["Status"] == "ready" for it in system.request("GET", "/v1/nodes")))
         yield system

@@ -10,8 +10,8 @@ import sys
 import tempfile
 import traceback
 
-from cluster import Cluster
-from engine import IMAGE, Engine, fetch
+from harness.local_cluster import LocalCluster
+from harness.docker import IMAGE, Engine, fetch
 
 INSIDE = 'INSIDE_NAMESPACE'
 # For each task. The library sees an update when the next event comes, which may be a heartbeat.
@@ -56,7 +56,7 @@ def main(binary):
         print('the provider is loaded', flush=True)
         # No election is to happen by itself on a busy machine.
         flags = ['--timing=wan', '--master-flag=--allocation-interval=100ms'] + engine.flags
-        with Cluster(binary, *flags) as cluster:
+        with LocalCluster(binary, *flags) as cluster:
             # It puts http:// before the first one only.
             os.environ['AIRFLOW__MESOS__MASTER'] = ',http://'.join(master['http'] for master in cluster.masters)
             run()

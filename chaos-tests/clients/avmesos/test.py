@@ -16,7 +16,8 @@ import time
 from mesoshttp.client import MesosClient
 from mesoshttp.exception import MesosException
 
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
+from harness.wait import until
 
 LIMIT_SECONDS = 60
 
@@ -24,13 +25,6 @@ LIMIT_SECONDS = 60
 def check(holds, text):
     if not holds:
         raise AssertionError(text)
-
-
-def wait(what, condition):
-    deadline = time.time() + LIMIT_SECONDS
-    while not condition():
-        check(time.time() < deadline, 'waited in vain for ' + what)
-        time.sleep(0.02)
 
 
 class Sleeper(object):
@@ -110,9 +104,10 @@ def look(config, framework_id):
 def main(binary):
     logging.disable(logging.CRITICAL)
     MesosClient.WAIT_TIME = 0.5
-    with Cluster(binary, '--master-flag=--allocation-interval=100ms') as cluster, tempfile.TemporaryDirectory() as folder:
+    flags = ['--zk-facade', '--master-flag=--allocation-interval=100ms']
+    with LocalCluster(binary, *flags) as cluster, tempfile.TemporaryDirectory() as folder:
         sleeper = Sleeper(cluster.zk_url())
-        wait('a task that runs', lambda: 'TASK_RUNNING' in sleeper.states)
+        until('a task runs', lambda: 'TASK_RUNNING' in sleeper.states)
         framework_id = sleeper.client.frameworkId
 
         def config(name, master):
@@ -135,9 +130,9 @@ def main(binary):
         cluster.kill(leader)
         cluster.leader()
         print('killed master %d' % leader['id'], flush=True)
-        wait('the framework at the next leader', lambda: rows(
+        until('the framework is at the next leader', lambda: rows(
             mesos(by_zookeeper, 'framework', 'list')) != [] and [row[-1] for row in rows(
-                mesos(by_zookeeper, 'agent', 'list'))] == ['True', 'True'])
+                mesos(by_zookeeper, 'agent', 'list'))] == ['True', 'True'], interval=1)
         look(by_zookeeper, framework_id)
         sleeper.client.get_driver().tearDown()
         sleeper.client.disconnect_framework()

@@ -8,8 +8,8 @@ import subprocess
 import sys
 
 import requests
+from harness.wait import PATIENCE_SECONDS
 
-PATIENCE_SECONDS = 60
 OPS, WEB, GUEST = ('ops', 'secret of ops'), ('web', 'secret of web'), ('guest', 'secret of guest')
 PRINCIPALS = (OPS, WEB, GUEST)
 SCHEDULERS = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'schedulers.py')

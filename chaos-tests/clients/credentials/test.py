@@ -8,16 +8,16 @@ codes, challenges, states, reasons and views must be equal. Texts that differ ar
 """
 
 import argparse
-import contextlib
 import json
 import os
-import socket
-import subprocess
+import signal
 import sys
 import tempfile
-import time
+from pathlib import Path
 
-import requests
+from harness.cluster import Cluster, Host, reserve_ports
+from harness.wait import eventually
+from harness.workspace import free_port, running, workspace
 
 import cases
 
@@ -26,37 +26,25 @@ RECORDED = os.path.join(HERE, 'recorded.json')
 SWITCHES = ('authenticate_http_readonly', 'authenticate_http_readwrite', 'authenticate_http_frameworks')
 
 
-def free_ports(n):
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(n)]
-        for one in sockets:
-            one.bind(('127.0.0.1', 0))
-        return [one.getsockname()[1] for one in sockets]
+class OurCluster(Cluster):
+    def __init__(self, binary, flags, directory, stack):
+        super().__init__(Path(binary), directory, stack, dict(m1=Host(), a1=Host()), {1: reserve_ports(stack)})
+        self._flags = flags
 
+    def master_flags(self, node):
+        return ['--%s=%s' % (name.replace('_', '-'), value) for name, value in self._flags.items()]
 
-@contextlib.contextmanager
-def running(command, **more):
-    """A process, the end of whose log is printed when something fails."""
-    with tempfile.TemporaryFile() as log, subprocess.Popen(command, stdout=log, stderr=log, **more) as process:
-        try:
-            yield
-        except Exception:
-            log.seek(0)
-            print(log.read()[-4000:].decode(errors='replace'))
-            raise
-        finally:
-            process.terminate()
+    def agent_flags(self, name):
+        return ['--port=0', '--resources=cpus:8;mem:1024;disk:1024', '--switch_user=false',
+                '--isolation=posix/cpu,posix/mem']
 
 
 def await_agent(master, what, condition):
-    deadline = time.time() + cases.PATIENCE_SECONDS
-    while time.time() < deadline:
-        with contextlib.suppress(requests.ConnectionError):  # It does not listen yet.
-            answer = cases.Operator(master, cases.OPS).get('/slaves')
-            if answer.status_code == 200 and any(map(condition, answer.json()['slaves'])):
-                return
-        time.sleep(0.05)
-    raise RuntimeError('%s has no agent that is %s' % (master, what))
+    def check():
+        answer = cases.Operator(master, cases.OPS).get('/slaves')
+        assert answer.status_code == 200 and any(map(condition, answer.json()['slaves'])), (
+            '%s has no agent that is %s' % (master, what))
+    eventually(check, interval=0.1)
 
 
 def play(port):
@@ -68,22 +56,19 @@ def play(port):
 
 
 def of_mesos(command, flags):
-    [port] = free_ports(1)
+    port = free_port()
     flags = dict(flags, switch_user='false', http_framework_authenticators='basic', http_credentials=flags['credentials'])
     environment = dict(os.environ, PORT=str(port), **{'MESOS_' + name.upper(): value for name, value in flags.items()})
-    with running('exec ' + command, shell=True, env=environment):
+    with running(['sh', '-c', 'exec ' + command], signal.SIGTERM, environment):
         return play(port)
 
 
-def of_ours(binary, flags, folder):
-    port, peers, agents = free_ports(3)
-    master = [binary, 'master', '--data-dir=%s/master' % folder, '--id=1', '--bootstrap',
-              '--peers=1=127.0.0.1:%d:%d:%d' % (peers, port, agents)]
-    master += ['--%s=%s' % (name.replace('_', '-'), value) for name, value in flags.items()]
-    agent = [binary, 'agent', '--work_dir=%s/agent' % folder, '--port=0', '--master=127.0.0.1:%d' % agents,
-             '--resources=cpus:8;mem:1024;disk:1024', '--switch_user=false', '--isolation=posix/cpu,posix/mem']
-    with running(master), running(agent):
-        return play(port)
+def of_ours(binary, flags):
+    with workspace('credentials') as (directory, stack):
+        cluster = OurCluster(binary, flags, directory, stack)
+        cluster.start_masters()
+        cluster.start_agent('a1')
+        return play(cluster.ports[1].http)
 
 
 def compare(recorded, answers):
@@ -105,7 +90,7 @@ def main():
     parser.add_argument('binary')
     parser.add_argument('--mesos')
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder, tempfile.NamedTemporaryFile('w') as credentials:
+    with tempfile.NamedTemporaryFile('w') as credentials:
         json.dump(dict(credentials=[dict(principal=name, secret=secret) for name, secret in cases.PRINCIPALS]), credentials)
         credentials.flush()
         flags = dict({switch: 'true' for switch in SWITCHES}, credentials='file://' + credentials.name,
@@ -115,7 +100,7 @@ def main():
             with open(RECORDED, 'w') as file:
                 file.write('{\n%s\n}\n' % ',\n'.join(lines))
         with open(RECORDED) as file:
-            return 1 if compare(json.load(file), of_ours(options.binary, flags, folder)) else 0
+            return 1 if compare(json.load(file), of_ours(options.binary, flags)) else 0
 
 
 if __name__ == '__main__':

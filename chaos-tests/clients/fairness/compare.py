@@ -1,7 +1,7 @@
-#!/usr/bin/env python3
 """Who is offered what: ours with --allocator=drf beside a real Mesos, through the public API of both.
 
-usage: compare.py BINARY [--mesos COMMAND] [--runs N] [--interval SECONDS] [--only WORD] [--allocator NAME]
+usage: chaos-tests/support/python compare.py BINARY
+           [--mesos COMMAND] [--runs N] [--interval SECONDS] [--only WORD] [--allocator NAME]
 
 COMMAND runs a Mesos master with agents until SIGTERM. It is started by a shell for each scenario and finds in its
 environment PORT, AGENTS, RESOURCES and MESOS_ALLOCATION_INTERVAL. What Mesos did is then written to recorded.json.
@@ -21,85 +21,52 @@ import json
 import os
 import random
 import signal
-import socket
-import subprocess
 import sys
-import tempfile
 
-from client import Connection, HttpError
+from harness.framework import HttpError
+from harness.http import Client
+from harness.local_cluster import LocalCluster
+from harness.wait import eventually
+from harness.workspace import free_port, running
 from scenarios import SCENARIOS, Run
 
 MAX = 0.1
 CHANCE_MIN = 0.01
-PATIENCE_SECONDS = 60
 CALL_SECONDS = 5
 # Runs of a scenario that may fail.
 FAILED_MAX = 2
 RECORDED = os.path.join(os.path.dirname(os.path.abspath(__file__)), 'recorded.json')
 
 
-def ours(options, scenario):
-    """The command of a cluster of ours, and the function that gives its address."""
-    command = [options.binary, 'local', '--json', '--no-demo', '--masters=1', '--port-base=0',
-               '--agents=%d' % scenario.agents, '--agent-resources=' + scenario.resources,
-               '--master-flag=--allocator=' + options.allocator,
-               '--master-flag=--allocation-interval=%dms' % (1000 * options.interval)]
-    process = subprocess.Popen(command, stdout=subprocess.PIPE)
-    line = process.stdout.readline()
-    if not line:
-        raise RuntimeError('%s did not start' % options.binary)
-    return process, json.loads(line.decode())['masters'][0]['http']
+def with_ours(options, scenario):
+    flags = ['--masters=1', '--agents=%d' % scenario.agents, '--agent-resources=' + scenario.resources,
+             '--master-flag=--allocator=' + options.allocator,
+             '--master-flag=--allocation-interval=%dms' % (1000 * options.interval)]
+    with LocalCluster(options.binary, *flags) as cluster:
+        return play(cluster.masters[0]['http'], scenario, options)
 
 
-def mesos(options, log, scenario):
-    with socket.socket() as free:
-        free.bind(('127.0.0.1', 0))
-        port = free.getsockname()[1]
+def with_mesos(options, scenario):
+    port = free_port()
     environment = dict(os.environ, PORT=str(port), AGENTS=str(scenario.agents),
                        RESOURCES=scenario.resources,
                        MESOS_ALLOCATION_INTERVAL='%dms' % (1000 * options.interval))
-    process = subprocess.Popen(['sh', '-c', 'exec ' + options.mesos], env=environment, stdout=log,
-                               stderr=log)
-    return process, '127.0.0.1:%d' % port
+    with running(['sh', '-c', 'exec ' + options.mesos], signal.SIGTERM, environment):
+        return play('127.0.0.1:%d' % port, scenario, options)
 
 
-async def until(what, holds):
-    for _ in range(PATIENCE_SECONDS * 10):
-        try:
-            if await asyncio.wait_for(holds(), CALL_SECONDS):
-                return
-        except (OSError, EOFError, KeyError, HttpError, asyncio.TimeoutError):
-            pass
-        await asyncio.sleep(0.1)
-    raise RuntimeError('within %d s never: %s' % (PATIENCE_SECONDS, what))
-
-
-async def metrics(master):
-    connection = Connection(master)
-    try:
-        return await connection.call('/metrics/snapshot')
-    finally:
-        connection.close()
-
-
-async def operate(master, call):
-    connection = Connection(master)
-    try:
-        await connection.call('/api/v1', call)
-        return True
-    finally:
-        connection.close()
-
-
-async def play(master, scenario, options):
+def play(master, scenario, options):
     """The counts of each run."""
-    async def is_complete():
-        return (await metrics(master))['master/slaves_active'] == scenario.agents
+    operator = Client(master, timeout=CALL_SECONDS)
 
-    async def is_empty():
-        known = await metrics(master)
-        return known['master/cpus_used'] == 0 and known['master/frameworks_active'] == 0
-    await until('all agents are registered', is_complete)
+    def has_metrics(**expected):
+        known = operator.get('/metrics/snapshot')
+        found = {name: known.get('master/' + name) for name in expected}
+        assert found == expected, 'the master has %s, not %s' % (found, expected)
+
+    async def go():
+        return await Run(master, scenario, options.interval).go()
+    eventually(lambda: has_metrics(slaves_active=scenario.agents))
     for kind, name, of in (
             ('UPDATE_WEIGHTS', 'weight_infos',
              [{'role': role, 'weight': weight} for role, weight in scenario.weights]),
@@ -107,35 +74,25 @@ async def play(master, scenario, options):
         if of:
             call = {'type': kind, kind.lower(): {name: of}}
             # A new cluster of ours takes a moment until it knows that all its masters do.
-            await until(kind, lambda: operate(master, call))
+            eventually(lambda: operator.request('POST', '/api/v1', call))
     runs = []
     n_failed = 0
     while len(runs) < options.runs:
         try:
-            runs.append(await Run(master, scenario, options.interval).go())
+            runs.append(asyncio.run(go()))
         except HttpError as error:
             # On a busy machine a master may miss its own deadlines.
             print('played again, because %s' % error, file=sys.stderr)
             n_failed += 1
             if n_failed > FAILED_MAX:
                 raise
-        await until('what was used is free', is_empty)
+        eventually(lambda: has_metrics(cpus_used=0, frameworks_active=0))
     return runs
-
-
-def played(start, scenario, options):
-    process, master = start(scenario)
-    try:
-        return asyncio.run(play(master, scenario, options))
-    finally:
-        process.send_signal(signal.SIGTERM)
-        process.wait()
 
 
 def record(options, scenario):
     """Plays a scenario with Mesos, and keeps what came of it."""
-    with tempfile.TemporaryFile() as log:
-        runs = played(lambda scenario: mesos(options, log, scenario), scenario, options)
+    runs = with_mesos(options, scenario)
     recorded = dict(known(), **{scenario.name: runs})
     with open(RECORDED, 'w') as file:
         lines = ['%s: [\n%s\n]' % (json.dumps(name), ',\n'.join(
@@ -205,7 +162,7 @@ def main():
         if options.mesos:
             record(options, scenario)
         theirs = known()[scenario.name]
-        mine = played(lambda scenario: ours(options, scenario), scenario, options)
+        mine = with_ours(options, scenario)
         apart, by_chance = difference(theirs, mine), chance(theirs, mine)
         differs = apart > MAX and by_chance < CHANCE_MIN
         failed = failed or differs

@@ -4,11 +4,11 @@
 
 import asyncio
 
-from client import Framework, HttpError, amount
+from harness.framework import Framework, HttpError, amount
+from harness.wait import PATIENCE_SECONDS
 
 # A filter that outlasts the scenario.
 LONG_SECONDS = 1000
-PATIENCE_SECONDS = 60
 
 
 class Run(object):

@@ -7,13 +7,13 @@ import json
 import logging
 import sys
 import threading
-import time
 
 from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import KazooException, NoAuthError, NoNodeError, NodeExistsError
 from kazoo.security import OPEN_ACL_UNSAFE
 
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
+from harness.wait import until
 
 PATH = '/mesos'
 N_CHANGES = 10
@@ -25,13 +25,6 @@ RETRIED = 100
 def check(holds, text):
     if not holds:
         raise AssertionError(text)
-
-
-def wait(what, condition):
-    deadline = time.time() + LIMIT_SECONDS
-    while not condition():
-        check(time.time() < deadline, 'waited in vain for ' + what)
-        time.sleep(0.01)
 
 
 def client(hosts):
@@ -151,13 +144,13 @@ def follow_ten_leaders(cluster, hosts):
         old = cluster.leader()
         name, info = leader_of(polled)
         check_info(info, old)
-        wait('the watcher at ' + name, lambda: watcher.seen and watcher.seen[-1] == name)
+        until('the watcher is at ' + name, lambda: watcher.seen and watcher.seen[-1] == name, LIMIT_SECONDS)
         if turn % 2 == 0:
             cluster.kill(old)
         else:
             cluster.hand_over(old)
-        wait('a new leader after ' + name,
-             lambda: watcher.problems or number(watcher.seen[-1]) > number(name))
+        until('a new leader follows ' + name,
+              lambda: watcher.problems or number(watcher.seen[-1]) > number(name), LIMIT_SECONDS)
         check(not watcher.problems, watcher.problems)
         new = cluster.leader()
         check(new['id'] != old['id'], 'master %d leads again' % new['id'])
@@ -237,7 +230,7 @@ def nothing_can_be_written(cluster, hosts):
 
 def main(binary):
     logging.disable(logging.CRITICAL)
-    with Cluster(binary) as cluster:
+    with LocalCluster(binary, '--zk-facade') as cluster:
         hosts = ','.join(master['zk'] for master in cluster.masters)
         for test in (nothing_can_be_written, follow_ten_leaders, nothing_can_be_written):
             print('== %s' % test.__name__, flush=True)

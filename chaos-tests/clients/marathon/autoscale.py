@@ -12,11 +12,12 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Any
-from urllib.request import Request, urlopen
 
-from cluster import PATIENCE_SECONDS, Cluster
-from discovery import free_address, get, running
-from scene import Scene, until
+from discovery import free_address, get
+from harness.local_cluster import LocalCluster
+from harness.wait import until
+from harness.workspace import running
+from scene import Scene
 
 DELAY_SECONDS = 12
 REQUESTS_FOR_EACH = 10
@@ -43,10 +44,7 @@ class Site:
         self.address, self.metrics_address = free_address(), free_address()
 
     def call(self, method: str, path: str, body: object = None) -> dict[str, Any]:
-        data = json.dumps(body).encode() if body else None
-        request = Request(self.scene.servers()[0] + path, data, {"Content-Type": "application/json"}, method=method)
-        with urlopen(request, timeout=PATIENCE_SECONDS) as response:
-            return dict(json.load(response))
+        return self.scene.cluster.client(self.scene.cluster.leader()).call(method, path, body)
 
     def deploy(self, release: str) -> None:
         self.call("PUT", "/v2/apps/site?partialUpdate=false", {**APP, "env": {"RELEASE": release}})
@@ -61,10 +59,10 @@ class Site:
     def outlast_delay(self) -> None:
         """Waits for more samples than a wrong decision to shrink would need."""
         n_samples = len(self.status()["samples"]) + DELAY_SECONDS + 2
-        until("the delay has passed", lambda: len(self.status()["samples"]) >= n_samples)
+        until("the delay has passed", lambda: len(self.status()["samples"]) >= n_samples, interval=1)
 
-    def traefik(self) -> AbstractContextManager[None]:
-        return running(
+    def traefik(self) -> AbstractContextManager[object]:
+        command = [
             os.environ["TRAEFIK"],
             "--global.checkNewVersion=false",
             "--global.sendAnonymousUsage=false",
@@ -74,19 +72,21 @@ class Site:
             "--providers.providersThrottleDuration=200ms",
             "--providers.marathon.endpoint=" + ",".join(self.scene.servers()),
             "--providers.marathon.respectReadinessChecks=true",
-        )
+        ]
+        return running(command)
 
-    def prometheus(self) -> AbstractContextManager[None]:
+    def prometheus(self) -> AbstractContextManager[object]:
         config = self.scene.dir / "prometheus.yml"
         job = {"job_name": "traefik", "scrape_interval": "1s", "static_configs": [{"targets": [self.metrics_address]}]}
         config.write_text(json.dumps({"scrape_configs": [job]}))
-        return running(
+        command = [
             os.environ["PROMETHEUS"],
             f"--config.file={config}",
             f"--web.listen-address={self.prometheus_address}",
             f"--storage.tsdb.path={self.scene.dir}/tsdb",
             "--log.level=error",
-        )
+        ]
+        return running(command)
 
     @contextmanager
     def load(self, per_second: int) -> Iterator[None]:
@@ -129,7 +129,7 @@ def follow_load(site: Site) -> None:
 def main(binary: str) -> None:
     prometheus = free_address()
     flags = ["--master-flag=--autoscale-interval=1s", f"--master-flag=--prometheus-url=http://{prometheus}"]
-    with Cluster(binary, "--timing=wan", "--agents=1", "--agent-flag=--hostname=127.0.0.1", *flags) as cluster:
+    with LocalCluster(binary, "--timing=wan", "--agents=1", "--agent-flag=--hostname=127.0.0.1", *flags) as cluster:
         site = Site(Scene(cluster), prometheus)
         site.deploy("1")
         with site.traefik():

@@ -2,42 +2,27 @@
 
 import json
 import os
-import socket
-import subprocess
 import sys
 import threading
-from contextlib import closing, contextmanager
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPException
 from pathlib import Path
 
-from cluster import PATIENCE_SECONDS
+from harness.http import Client
+from harness.prometheus import query
+from harness.wait import eventually, until
+from harness.workspace import free_port, running
 from marathon import MarathonApp
-
-from scene import until
 
 
 def free_address():
-    with socket.socket() as probe:
-        probe.bind(('127.0.0.1', 0))
-        return '127.0.0.1:%d' % probe.getsockname()[1]
+    return '127.0.0.1:%d' % free_port()
 
 
-@contextmanager
-def running(*command):
-    with subprocess.Popen(command) as process:
-        try:
-            yield
-        finally:
-            process.kill()
-
-
-def get(address, path='/'):
+def get(address):
     """Status and body, or 0 and the error."""
     try:
-        with closing(HTTPConnection(address, timeout=PATIENCE_SECONDS)) as connection:
-            connection.request('GET', path)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
+        response = Client(address).send('GET', '/')
+        return response.status, response.text
     except (OSError, HTTPException) as error:
         return 0, str(error)
 
@@ -65,11 +50,11 @@ def traefik(scene):
             answers.append(get(address))
 
     # Its event stream is at the first endpoint, the leader. No middleware retries.
-    with running(
+    with running([
             os.environ['TRAEFIK'], '--global.checkNewVersion=false', '--global.sendAnonymousUsage=false',
             '--entryPoints.web.address=' + address, '--providers.providersThrottleDuration=200ms',
             '--providers.marathon.endpoint=' + ','.join(scene.servers()),
-            '--providers.marathon.respectReadinessChecks=true'):
+            '--providers.marathon.respectReadinessChecks=true']):
         until('Traefik has a route', lambda: get(address)[0] == 200)
         # Many, so that a slow answer leaves no time without requests.
         loops = [threading.Thread(target=ask, daemon=True) for _ in range(20)]
@@ -100,15 +85,15 @@ def prometheus(scene):
         'relabel_configs': [{'source_labels': ['__meta_marathon_task'], 'target_label': 'task'}],
     }]}))
 
-    def scraped():
-        status, body = get(address, '/api/v1/query?query=release==2')
-        return status == 200 and {series['metric']['task'] for series in json.loads(body)['data']['result']}
+    def are_scraped():
+        scraped = {series['task'] for series in query('release == 2', address)}
+        assert scraped == tasks, (scraped, tasks)
 
     tasks = scene.tasks('site')
     assert len(tasks) == 4
-    with running(os.environ['PROMETHEUS'], '--config.file=%s' % config, '--web.listen-address=' + address,
-                 '--storage.tsdb.path=%s/tsdb' % scene.dir, '--log.level=error'):
-        until('all are scraped', lambda: scraped() == tasks)
+    with running([os.environ['PROMETHEUS'], '--config.file=%s' % config, '--web.listen-address=' + address,
+                  '--storage.tsdb.path=%s/tsdb' % scene.dir, '--log.level=error']):
+        eventually(are_scraped)
 
 
 SCENARIOS = [traefik, prometheus]

@@ -3,11 +3,10 @@
 import threading
 import unittest
 
+from harness.wait import until
 from marathon import MarathonApp, MarathonClient
 from marathon.exceptions import ConflictError, MarathonHttpError, NotFoundError
 from marathon.models import MarathonGroup
-
-from scene import until
 
 raises = unittest.TestCase().assertRaises
 

@@ -6,19 +6,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cluster import PATIENCE_SECONDS
+from harness.wait import PATIENCE_SECONDS, until
 from marathon import MarathonApp, MarathonClient
-
-
-def until(what, look):
-    """The first result of `look` that is true."""
-    deadline = time.time() + PATIENCE_SECONDS
-    while time.time() < deadline:
-        found = look()
-        if found:
-            return found
-        time.sleep(0.05)
-    raise AssertionError('timed out waiting until ' + what)
 
 
 def url(master):
@@ -27,7 +16,7 @@ def url(master):
 
 class Scene:
     def __init__(self, cluster):
-        cluster.await_level(6)
+        cluster.leader(level=6)
         self.cluster = cluster
         self.dir = Path(cluster.dir)
         self.client = MarathonClient(self.servers(), timeout=PATIENCE_SECONDS)

@@ -4,7 +4,7 @@ import logging
 import sys
 import time
 
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
 
 import autoscale
 import discovery
@@ -20,7 +20,7 @@ if sys.argv[2:] == ['autoscale']:
 
 # Agents on one machine offer the same ports, so apps that really listen get one agent.
 for flags, scenarios in [([], operations.SCENARIOS), (['--agents=1'], discovery.SCENARIOS)]:
-    with Cluster(sys.argv[1], '--timing=wan', '--agent-flag=--hostname=127.0.0.1', *flags) as cluster:
+    with LocalCluster(sys.argv[1], '--timing=wan', '--agent-flag=--hostname=127.0.0.1', *flags) as cluster:
         scene = Scene(cluster)
         for scenario in scenarios:
             began = time.time()

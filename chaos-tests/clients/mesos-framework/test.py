@@ -11,9 +11,9 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
+from harness.wait import until
 
 N_TASKS = 20
 FINISHED_BEFORE_HAND_OVER = 5
@@ -52,11 +52,11 @@ class Framework(object):
         return {said['task'] for said in self.of('task') if said['state'] == 'TASK_FINISHED'}
 
     def wait(self, what, condition):
-        deadline = time.time() + LIMIT_SECONDS
-        while not condition():
-            check(time.time() < deadline, 'waited in vain for %s: %r' % (what, self.said))
+        def holds():
             check(self._node.poll() is None, 'it ended: %r' % self.said)
-            time.sleep(0.02)
+            return condition()
+        # Soon, so that tasks are left for the next leader.
+        until('it has ' + what, holds, LIMIT_SECONDS, interval=0.02, details=lambda: self.said)
 
     def teardown(self):
         self._node.stdin.write(b'teardown\n')
@@ -69,7 +69,7 @@ class Framework(object):
 
 
 def main(binary):
-    with Cluster(binary) as cluster, tempfile.TemporaryDirectory() as folder:
+    with LocalCluster(binary) as cluster, tempfile.TemporaryDirectory() as folder:
         ledger = os.path.join(folder, 'ledger')
         framework = Framework(cluster.followers()[0], ledger, folder)
         try:

@@ -17,7 +17,8 @@ from collections import Counter
 from mesoshttp.client import MesosClient
 from mesoshttp.exception import MesosException
 
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
+from harness.wait import until
 
 N_TASKS = 12
 FINISHED_BEFORE_KILL = 4
@@ -106,11 +107,11 @@ class Framework(object):
         return [task for task, state in self.states.items() if state == 'TASK_FINISHED']
 
     def wait(self, what, condition):
-        deadline = time.time() + LIMIT_SECONDS
-        while not condition():
-            check(time.time() < deadline, 'waited in vain for %s: %r' % (what, self.states))
+        def holds():
+            if condition():
+                return True
             check(not self.problems, self.problems)
-            time.sleep(0.02)
+        until('it has ' + what, holds, LIMIT_SECONDS, details=lambda: self.states)
 
 
 def fitting(offer):
@@ -127,7 +128,7 @@ def main(binary):
     descriptor, ledger = tempfile.mkstemp()
     os.close(descriptor)
     try:
-        with Cluster(binary, '--master-flag=--allocation-interval=100ms') as cluster:
+        with LocalCluster(binary, '--zk-facade', '--master-flag=--allocation-interval=100ms') as cluster:
             leader = cluster.leader()
             framework = Framework(cluster.zk_url(), ledger)
             framework.wait('finished tasks',

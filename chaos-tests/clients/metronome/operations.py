@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import time
 import unittest
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
-import requests
-from cluster import PATIENCE_SECONDS, Cluster
 from google.protobuf.json_format import MessageToDict, ParseDict
+from harness.local_cluster import LocalCluster
+from harness.wait import PATIENCE_SECONDS, until
 from metronome import MetronomeClient, MetronomeHttpError, NotFoundError
 from metronome.models import JobRun, JobSpec, ScheduleSpec
 
@@ -23,8 +22,8 @@ raises = unittest.TestCase().assertRaises
 
 
 class Scene:
-    def __init__(self, cluster: Cluster) -> None:
-        cluster.await_level(FEATURE_LEVEL)
+    def __init__(self, cluster: LocalCluster) -> None:
+        cluster.leader(level=FEATURE_LEVEL)
         self.cluster = cluster
         self.dir = Path(cluster.dir)
         # The first server forwards each call to the leader.
@@ -33,10 +32,7 @@ class Scene:
 
     def http(self, method: str, path: str, body: object = None) -> dict[str, Any]:
         """A request that the client has no call for."""
-        url = f"http://{self.cluster.leader()['http']}{path}"
-        response = requests.request(method, url, json=body, timeout=PATIENCE_SECONDS)
-        assert response.ok, response.text
-        return response.json()
+        return self.cluster.client(self.cluster.leader()).call(method, path, body)
 
     def definition(self, job: str) -> dict[str, Any]:
         return self.http("GET", f"/regency/jobs/{job}")["definition"]
@@ -47,13 +43,6 @@ class Scene:
             lambda: self.client.get_run(run.jobId, run.id).status == status,
         )
         return self.client.get_run(run.jobId, run.id)
-
-
-def until(what: str, holds: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not holds():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.05)
 
 
 def job(name: str, **run: object) -> JobSpec:

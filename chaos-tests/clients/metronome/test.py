@@ -15,7 +15,7 @@ from pathlib import Path
 
 import due_times
 import operations
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
 
 EXPRESSIONS = 2000
 
@@ -28,7 +28,7 @@ if not example.is_file():
     sys.exit(f"error: there is no program at '{example}'; run `cargo build -p regency-jobs --example due_times`")
 seed = int(os.environ.get("REGENCY_SEED", random.getrandbits(32)))
 
-with ThreadPoolExecutor(1) as pool, Cluster(sys.argv[1], "--timing=wan") as cluster:
+with ThreadPoolExecutor(1) as pool, LocalCluster(sys.argv[1], "--timing=wan") as cluster:
     comparison = pool.submit(due_times.compare, example, seed, EXPRESSIONS)
     scene = operations.Scene(cluster)
     for scenario in operations.SCENARIOS:

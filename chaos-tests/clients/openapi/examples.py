@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import json
 import os
-import time
 from pathlib import Path
 from typing import Any
 
 import jsonschema_rs
 import requests
-from cluster import PATIENCE_SECONDS
+from harness.wait import until
 
 FILE = Path(__file__).parents[3] / "master/src/api/openapi/examples.jsonl"
 
@@ -29,10 +28,10 @@ def replay(url: str, session: requests.Session) -> None:
     is_recording = "REGENCY_WRITE_DOCS" in os.environ
     for it in examples:
         method, path = it["route"].split()
-        deadline = time.time() + PATIENCE_SECONDS
-        while it.get("afterDeployments") and session.get(f"{url}/v2/deployments").json():
-            assert time.time() < deadline, it
-            time.sleep(0.1)
+        if it.get("afterDeployments"):
+            until(
+                f"no deployment is left before {it['route']}", lambda: not session.get(f"{url}/v2/deployments").json()
+            )
         response = session.request(method, url + it["url"], json=it.get("body"))
         assert response.ok, f"{it['route']}: {response.text}"
         body = response.json() if response.content else None

@@ -13,20 +13,20 @@ import random
 import ssl
 import subprocess
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
 import requests
 import schemathesis
-from cluster import PATIENCE_SECONDS, Cluster
 from examples import replay
+from harness.local_cluster import LocalCluster
+from harness.wait import until
 
 FEATURE_LEVEL = 18
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 
 
-def deploy_with_generated_client(cluster: Cluster, url: str, token: str) -> None:
+def deploy_with_generated_client(cluster: LocalCluster, url: str, token: str) -> None:
     generate = ["openapi-python-client", "generate", "--path=openapi.json", "--meta=none", "--fail-on-warning"]
     # It has no reader for the stream of `exec`.
     config = {"content_type_overrides": {"application/recordio": "application/octet-stream"}, "post_hooks": []}
@@ -42,14 +42,16 @@ def deploy_with_generated_client(cluster: Cluster, url: str, token: str) -> None
     app = AppInput(id="/shop/web", cmd="exec sleep 1000", cpus=0.1, mem=32)
     assert create_app.sync(client=client, body=app).id == "/shop/web"
     assert patch_app.sync("shop/web", client=client, body=AppInput(instances=2), force=True).deployment_id
-    deadline = time.time() + PATIENCE_SECONDS
-    while (status := get_app.sync("shop/web", client=client).app).tasks_running < 2:
-        assert time.time() < deadline, status
-        time.sleep(0.1)
+
+    def app_status() -> object:
+        return get_app.sync("shop/web", client=client).app
+
+    until("two tasks run", lambda: app_status().tasks_running >= 2, details=app_status)
+    status = app_status()
     assert (status.cpus, [task.state for task in status.tasks]) == (0.1, ["TASK_RUNNING"] * 2), status
 
 
-def populate(cluster: Cluster, url: str, session: requests.Session) -> dict[str, str]:
+def populate(cluster: LocalCluster, url: str, session: requests.Session) -> dict[str, str]:
     """Makes one thing of each kind, and returns their names by path parameter. These responses are checked too."""
     schema = schemathesis.openapi.from_path(Path(cluster.dir, "openapi.json"))
     names = {"app": "shop/web", "group": "shop", "job": "report", "run": "latest", "schedule": "daily", "name": "one"}
@@ -89,8 +91,8 @@ def populate(cluster: Cluster, url: str, session: requests.Session) -> dict[str,
 
 def main() -> None:
     examples = int(sys.argv[2]) if len(sys.argv) > 2 else 3
-    with Cluster(sys.argv[1], "--tls", "--masters=1", "--agents=1", "--timing=wan") as cluster:
-        cluster.await_level(FEATURE_LEVEL)
+    with LocalCluster(sys.argv[1], "--tls", "--masters=1", "--agents=1", "--timing=wan") as cluster:
+        cluster.leader(level=FEATURE_LEVEL)
         master, token = cluster.leader(), Path(cluster.tls_file("admin.token")).read_text().strip()
         url, session = f"https://{master['http']}", requests.Session()
         session.trust_env, session.verify = False, cluster.tls_file("ca.pem")

@@ -17,8 +17,8 @@ import time
 from collections import Counter
 from contextlib import ExitStack
 
-from cluster import Cluster
-from engine import IMAGE, Engine
+from harness.local_cluster import LocalCluster
+from harness.docker import IMAGE, Engine
 from scheduler import Books, framework, start, stop
 
 N_TASKS = 100
@@ -270,7 +270,7 @@ class CarefulScheduler(object):
 def custom_executors(cluster, ledger):
     """Scheduler and executor on pymesos: three leaders and an agent die while tasks run, and neither
     the scheduler's process nor its driver is another one in the end."""
-    cluster.await_level(2)
+    cluster.leader(level=2)
     url = cluster.zk_url()
     check(url.count(',') == len(cluster.masters) - 1 == 2, 'not three facades: %s' % url)
     with CarefulScheduler(url, N_EXECUTOR_TASKS, ledger) as scheduler:
@@ -342,7 +342,7 @@ def main(binary, names):
         os.close(descriptor)
         try:
             with ExitStack() as stack:
-                flags = []
+                flags = ['--masters=1'] if test is the_page_for_authors else []
                 if test is docker_containers:
                     flags = stack.enter_context(Engine()).flags
                     if flags is None:
@@ -350,7 +350,7 @@ def main(binary, names):
                         continue
                     # An engine keeps a machine busy; no election is to happen by itself.
                     flags.append('--timing=wan')
-                test(stack.enter_context(Cluster(binary, *flags)), ledger)
+                test(stack.enter_context(LocalCluster(binary, '--zk-facade', *flags)), ledger)
         finally:
             os.unlink(ledger)
 

@@ -6,35 +6,26 @@ usage: chaos-tests/clients/pytorch/run BINARY
 import json
 import subprocess
 import sys
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import torch
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
+from harness.wait import until
 
 MEMBERS = 3
 PATIENCE_SECONDS = 600
 # Two agents with five cpus each; a member takes two.
-FLAGS = ["--timing=wan", "--agents=2", "--agent-resources=cpus:5;mem:8192"]
+FLAGS = ["--masters=1", "--timing=wan", "--agents=2", "--agent-resources=cpus:5;mem:8192"]
 
 
-def regency(cluster: Cluster, *arguments: str, text: str = "") -> str:
-    masters = ",".join(master["http"] for master in cluster.masters)
-    command = [sys.argv[1], *arguments, "--masters", masters]
+def regency(cluster: LocalCluster, *arguments: str, text: str = "") -> str:
+    command = [sys.argv[1], *arguments, "--masters", cluster.addresses()]
     return subprocess.run(command, input=text, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
-def latest(cluster: Cluster, job: str) -> dict[str, Any]:
+def latest(cluster: LocalCluster, job: str) -> dict[str, Any]:
     return cluster.get(cluster.leader(), f"/regency/jobs/{job}/runs/latest")
-
-
-def wait(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.time() + PATIENCE_SECONDS
-    while not condition():
-        assert time.time() < deadline, f"waited in vain for {what}"
-        time.sleep(0.2)
 
 
 def gang(name: str, ledger: Path) -> dict[str, Any]:
@@ -44,17 +35,27 @@ def gang(name: str, ledger: Path) -> dict[str, Any]:
     return {"id": name, "run": {**run, "pools": [name]}}
 
 
-with Cluster(sys.argv[1], *FLAGS) as cluster:
+with LocalCluster(sys.argv[1], *FLAGS) as cluster:
     ledgers = {name: Path(cluster.dir, name) for name in ("first", "second")}
     for pool in (*ledgers, "small"):
         regency(cluster, "pool", "set", pool)
     small = {"id": "small", "run": {"cmd": "sleep 1.$REGENCY_INDEX", "mem": 32, "count": 100_000, "pools": ["small"]}}
     regency(cluster, "job", "apply", "-", text=json.dumps([small, *(gang(*it) for it in ledgers.items())]))
     regency(cluster, "job", "run", "--detach", "small")
-    wait("a full cluster", lambda: latest(cluster, "small")["indexes"]["running"] == 10)
+    until(
+        "the cluster is full",
+        lambda: latest(cluster, "small")["indexes"]["running"] == 10,
+        PATIENCE_SECONDS,
+        interval=1,
+    )
     for name in ledgers:
         regency(cluster, "job", "run", "--detach", name)
-    wait("both gangs", lambda: all(latest(cluster, name)["finishedMs"] for name in ledgers))
+    until(
+        "both gangs have ended",
+        lambda: all(latest(cluster, name)["finishedMs"] for name in ledgers),
+        PATIENCE_SECONDS,
+        interval=1,
+    )
 
     runs = sorted((latest(cluster, name) for name in ledgers), key=lambda run: run["startedMs"])
     for run in runs:

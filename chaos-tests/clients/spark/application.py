@@ -1,9 +1,9 @@
 """A Spark application at a cluster, as Spark and the masters see it."""
 
-import json
 import os
-from urllib.request import urlopen
+from urllib.parse import urlsplit
 
+from harness.http import Client
 from pyspark.sql import SparkSession
 
 from jobs import wait
@@ -32,8 +32,8 @@ SETTINGS = {
 
 
 def get(url):
-    with urlopen(url, timeout=60) as answer:
-        return json.loads(answer.read().decode())
+    parts = urlsplit(url)
+    return Client(parts.netloc).get(parts.path)
 
 
 class Application(object):

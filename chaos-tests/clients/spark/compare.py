@@ -11,6 +11,8 @@ import subprocess
 import sys
 import time
 
+from harness.local_cluster import LocalCluster
+
 from application import AGENT, EXECUTORS, SETTINGS
 
 SYSTEMS = ['regency', 'local cluster']
@@ -61,11 +63,10 @@ def run(master):
 
 
 def main(binary, runs):
-    from cluster import Cluster
     times = {system: [] for system in SYSTEMS}
-    with Cluster(binary, *AGENT) as cluster:
+    with LocalCluster(binary, *AGENT) as cluster:
         masters = {
-            'regency': 'mesos://' + ','.join(master['http'] for master in cluster.masters),
+            'regency': 'mesos://' + cluster.addresses(),
             'local cluster': 'local-cluster[%d,1,1024]' % EXECUTORS,
         }
         for n in range(runs):

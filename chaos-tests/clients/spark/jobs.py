@@ -3,21 +3,14 @@
 import os
 import tempfile
 import threading
-import time
+
+from harness.wait import until
 
 LIMIT_SECONDS = 240
 
 
 def wait(what, condition):
-    """The first value of a condition that is true."""
-    deadline = time.time() + LIMIT_SECONDS
-    while True:
-        value = condition()
-        if value:
-            return value
-        if time.time() > deadline:
-            raise AssertionError('waited in vain for ' + what)
-        time.sleep(0.05)
+    return until('there is ' + what, condition, LIMIT_SECONDS, interval=0.5)
 
 
 class Gate(object):

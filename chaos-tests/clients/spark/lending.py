@@ -1,39 +1,30 @@
 """The scenario in which Spark gets back a guarantee that its pool has lent."""
 
-import json
 from typing import Any
-from urllib.request import Request, urlopen
 
 import jobs
 from application import Application
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
 
 
-def send(cluster: Cluster, method: str, path: str, body: dict[str, Any]) -> None:
-    request = Request(f"http://{cluster.leader()['http']}{path}", json.dumps(body).encode(), method=method)
-    request.add_header("Content-Type", "application/json")
-    with urlopen(request, timeout=60) as answer:
-        answer.read()
-
-
-def lending(cluster: Cluster) -> None:
+def lending(cluster: LocalCluster) -> None:
     """Preemptible jobs use the whole guarantee of Spark's pool until Spark starts, and again after it has ended."""
+    master = cluster.client(cluster.leader())
 
     def borrower() -> dict[str, Any]:
-        return cluster.get(cluster.leader(), "/regency/jobs/borrower/runs/latest")
+        return master.get("/regency/jobs/borrower/runs/latest")
 
     guarantee = {"cpus": 2, "mem": 2000}
-    send(cluster, "PUT", "/regency/pools/spark", {"guarantee": guarantee, "lend": True, "lendAfterSeconds": 2})
-    send(cluster, "PUT", "/regency/pools/batch", {"minRunTimeSeconds": 1})
+    master.request("PUT", "/regency/pools/spark", {"guarantee": guarantee, "lend": True, "lendAfterSeconds": 2})
+    master.request("PUT", "/regency/pools/batch", {"minRunTimeSeconds": 1})
     run = {"cmd": "exec sleep 1000", "cpus": 1, "mem": 1400, "count": 2, "pools": ["batch"], "preemptible": True}
-    send(cluster, "PUT", "/regency/jobs", {"id": "borrower", "run": run})
-    send(cluster, "POST", "/regency/jobs/borrower/runs", {})
+    master.request("PUT", "/regency/jobs", {"id": "borrower", "run": run})
+    master.request("POST", "/regency/jobs/borrower/runs", {})
     jobs.wait("two borrowers", lambda: borrower()["indexes"]["running"] == 2)
-    lent = cluster.get(cluster.leader(), "/regency/pools/spark")["lent"]
+    lent = master.get("/regency/pools/spark")["lent"]
     assert lent == {"cpus": 2, "mem": 1800}, lent
 
-    masters = ",".join(master["http"] for master in cluster.masters)
-    with Application(cluster, masters, **{"spark.mesos.role": "spark"}) as application:
+    with Application(cluster, cluster.addresses(), **{"spark.mesos.role": "spark"}) as application:
         executors = application.await_executors()
         jobs.during(jobs.total, application.spark, lambda: None)
         application.check(executors)

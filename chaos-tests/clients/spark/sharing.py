@@ -2,24 +2,23 @@
 
 import jobs
 from application import Application
-from cluster import Cluster
-from lending import send
+from harness.local_cluster import LocalCluster
 
 
-def sharing(cluster: Cluster) -> None:
+def sharing(cluster: LocalCluster) -> None:
     """Beside an endless array that has filled the cluster, Spark gets half of it, and the array keeps the rest."""
+    master = cluster.client(cluster.leader())
 
     def indexes() -> dict[str, int]:
-        return cluster.get(cluster.leader(), "/regency/jobs/endless/runs/latest")["indexes"]
+        return master.get("/regency/jobs/endless/runs/latest")["indexes"]
 
     run = {"cmd": "sleep 1", "cpus": 1, "mem": 896, "count": 10_000, "pools": ["batch"]}
-    send(cluster, "PUT", "/regency/pools/batch", {"weight": 1})
-    send(cluster, "PUT", "/regency/jobs", {"id": "endless", "run": run})
-    send(cluster, "POST", "/regency/jobs/endless/runs", {})
+    master.request("PUT", "/regency/pools/batch", {"weight": 1})
+    master.request("PUT", "/regency/jobs", {"id": "endless", "run": run})
+    master.request("POST", "/regency/jobs/endless/runs", {})
     jobs.wait("a full cluster", lambda: indexes()["running"] == 2)
 
-    masters = ",".join(master["http"] for master in cluster.masters)
-    with Application(cluster, masters, **{"spark.mesos.role": "spark"}) as application:
+    with Application(cluster, cluster.addresses(), **{"spark.mesos.role": "spark"}) as application:
         executors = application.await_executors(1)
         earlier = indexes()["succeeded"]
         assert application.spark.range(1000).count() == 1000

@@ -7,28 +7,24 @@ import glob
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 
 import jobs
-import proxy
+from accept_proxy import AcceptProxy
 from lending import lending
 from sharing import sharing
 from application import AGENT, CALM, JVM, SETTINGS, Application, get
-from cluster import Cluster
+from harness.local_cluster import LocalCluster
+from harness.workspace import free_port
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 with open(os.path.join(HERE, '..', '..', '..', 'docs', 'frameworks', 'spark.md')) as _page:
     PAGE = _page.read()
 SPARK_CLASS = os.path.join(os.environ['SPARK_HOME'], 'bin', 'spark-class')
 SPARK_SUBMIT = os.path.join(os.environ['SPARK_HOME'], 'bin', 'spark-submit')
-
-
-def addresses(cluster):
-    return ','.join(master['http'] for master in cluster.masters)
 
 
 def kill_leader(cluster):
@@ -39,7 +35,7 @@ def kill_leader(cluster):
 
 def leaders(cluster):
     """The leader dies in the middle of each kind of job."""
-    with Application(cluster, addresses(cluster)) as application:
+    with Application(cluster, cluster.addresses()) as application:
         executors = application.await_executors()
         for job in jobs.ALL:
             dead = []
@@ -53,12 +49,12 @@ def accepts(cluster):
     """The leader dies with an ACCEPT: when it has the call, and before the driver gets its answer."""
     for answered in (False, True):
         leader = cluster.leader()
-        relay = proxy.Proxy(leader['http'])
+        relay = AcceptProxy(leader['http'])
         dead = []
 
         def strike():
             cluster.kill(leader)
-            relay.master = cluster.masters[0]['http']
+            relay.upstream = cluster.masters[0]['http']
             dead.append(leader)
 
         relay.answered = answered
@@ -76,7 +72,7 @@ def accepts(cluster):
 
 def agent(cluster):
     """The agent dies in the middle of a job, and comes back."""
-    with Application(cluster, addresses(cluster)) as application:
+    with Application(cluster, cluster.addresses()) as application:
         executors = application.await_executors()
         jobs.during(jobs.joined, application.spark, lambda: cluster.restart_agent(cluster.agents[0]))
         application.check(executors)
@@ -119,7 +115,7 @@ class Daemon(object):
 def dispatcher(cluster):
     """Cluster mode: the driver itself runs on an agent, and the leader dies meanwhile."""
     jar = os.environ['REGENCY_SPARK_JAR']
-    args = ['--master', 'mesos://' + addresses(cluster), '--host', '127.0.0.1', '--port', '0', '--webui-port', '0']
+    args = ['--master', 'mesos://' + cluster.addresses(), '--host', '127.0.0.1', '--port', '0', '--webui-port', '0']
     with Daemon('MesosClusterDispatcher', *args, SPARK_DAEMON_CLASSPATH=jar) as daemon, \
             tempfile.TemporaryDirectory() as folder:
         port = daemon.find(r'Started REST server for submitting applications on \S+ with port (\d+)')
@@ -158,15 +154,9 @@ def printed(cluster):
     return ''.join('\n-- %s\n%s' % (path, open(path).read()[-3000:]) for path in found)
 
 
-def free_port():
-    with socket.socket() as port:
-        port.bind(('127.0.0.1', 0))
-        return str(port.getsockname()[1])
-
-
 def dynamic(cluster):
     """Executors come with work and go without it, and what they shuffled stays at the shuffle service."""
-    port = free_port()
+    port = str(free_port())
     options = '-Dspark.shuffle.service.enabled=true -Dspark.shuffle.service.port=' + port
     with Daemon('MesosExternalShuffleService', SPARK_DAEMON_JAVA_OPTS=options) as daemon:
         daemon.find('(Starting shuffle service on port)')
@@ -176,7 +166,7 @@ def dynamic(cluster):
             'spark.shuffle.service.enabled': 'true',
             'spark.shuffle.service.port': port,
         }
-        with Application(cluster, addresses(cluster), **settings) as application:
+        with Application(cluster, cluster.addresses(), **settings) as application:
             for _ in range(2):
                 jobs.during(jobs.joined, application.spark, application.await_executors)
                 application.await_executors(0)
@@ -196,7 +186,7 @@ def page(cluster, **variables):
     """The commands of docs/frameworks/spark.md, as a reader types them."""
     script = ''.join(block for why_not, block in re.findall(
         r'^(<!-- not run: [^\n]*\n)?```sh\n(.*?)^```$', PAGE, re.DOTALL | re.MULTILINE) if not why_not)
-    script = script.replace('127.0.0.1:5050,127.0.0.1:5051,127.0.0.1:5052', addresses(cluster))
+    script = script.replace('127.0.0.1:5050,127.0.0.1:5051,127.0.0.1:5052', cluster.addresses())
     script = script.replace('/usr/share/java/regency-spark.jar', os.environ['REGENCY_SPARK_JAR'])
     with tempfile.TemporaryDirectory() as folder:
         # The page has hosts with names, and more memory.
@@ -213,6 +203,9 @@ def page(cluster, **variables):
 
 
 SCENARIOS = [leaders, accepts, agent, dispatcher, dynamic, page, secured, lending, sharing]
+# One master is enough where none dies; the commands of the page list three.
+FLAGS = dict.fromkeys(['agent', 'dynamic', 'lending', 'sharing'], ['--masters=1'])
+FLAGS['secured'] = ['--tls']
 
 
 def main(binary, names):
@@ -223,7 +216,7 @@ def main(binary, names):
     for name in names or known:
         begun = time.time()
         print('== %s: %s' % (name, known[name].__doc__), flush=True)
-        with Cluster(binary, *CALM, *AGENT, *(['--tls'] if name == 'secured' else [])) as cluster:
+        with LocalCluster(binary, *CALM, *AGENT, *FLAGS.get(name, [])) as cluster:
             known[name](cluster)
         print('== %s: done in %.0f s\n' % (name, time.time() - begun), flush=True)
 

@@ -7,12 +7,12 @@ import hashlib
 import json
 import os
 import shutil
-import socket
 from pathlib import Path
 
 import zstandard
-from cluster import PATIENCE_SECONDS
-from operator_shell import Shell, until
+from harness.wait import PATIENCE_SECONDS, until
+from harness.workspace import free_port
+from operator_shell import Shell
 from task_commands import WEB
 
 VALUE = os.urandom(24).hex()
@@ -89,7 +89,7 @@ def tokens(shell: Shell) -> None:
     shell.await_tokens()
     (shell.dir / "ci.token").write_text(created["token"])
     session = shell.start("regency exec --token-file ci.token web -- sh -c 'echo inside; sleep 1000' >session 2>&1")
-    shell.until_prints("cat session", "inside")
+    shell.until_has("session", "inside")
     assert "deploys" in shell.ok("regency token list")
     assert created["token"].encode() not in stored_bytes(shell)
     tls = shell.cluster.tls_file
@@ -110,8 +110,7 @@ def joining(shell: Shell) -> None:
     created = shell.json("regency token create --join")
     (shell.dir / "join.token").write_text(created["token"])
     shell.fails("regency ps --token-file join.token", "401")
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     agent = (
         f"regency agent --master {flag(shell.cluster.agents[0], '--master')} --master-http $REGENCY_MASTERS"
         f" --tls-ca $REGENCY_TLS_CA --port {port} --hostname joined.example --resources 'cpus:0.01;mem:1'"
@@ -138,7 +137,7 @@ def secrets(shell: Shell) -> None:
     deployment = shell.start("regency service apply - >deployment 2>&1")
     deployment.stdin.write(json.dumps(DB).encode())
     deployment.stdin.close()
-    shell.until_prints("cat deployment", "secret 'shop/db' does not exist")
+    shell.until_has("deployment", "secret 'shop/db' does not exist")
     shell.ok("regency secret set shop/db", VALUE + "\n")
     assert deployment.wait(PATIENCE_SECONDS) == 0
     shell.ok("regency exec db touch conf/beside-the-secret")
@@ -179,7 +178,7 @@ def sessions_at_the_agent(shell: Shell) -> None:
         call = {"type": "LAUNCH_NESTED_CONTAINER_SESSION", "launch_nested_container_session": session}
         return shell.ok(curl, json.dumps(call))
 
-    until("a task without secrets can be entered", lambda: "STDOUT" in enter("web"))
+    until("a task without secrets can be entered", lambda: "STDOUT" in enter("web"), interval=1)
     assert "use_secrets" in enter("db")
 
 

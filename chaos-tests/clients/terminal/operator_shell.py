@@ -5,28 +5,17 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
-from cluster import PATIENCE_SECONDS, Cluster
-
-T = TypeVar("T")
-
-
-def until(what: str, condition: Callable[[], T]) -> T:
-    deadline = time.time() + PATIENCE_SECONDS
-    while not (result := condition()):
-        assert time.time() < deadline, f"gave up waiting until {what}"
-        time.sleep(0.1)
-    return result
+from harness.local_cluster import LocalCluster
+from harness.wait import PATIENCE_SECONDS, until
 
 
 class Shell:
     """Runs lines of sh in which `regency` acts as the administrator, and asks a follower first."""
 
-    def __init__(self, binary: str, cluster: Cluster, directory: Path) -> None:
+    def __init__(self, binary: str, cluster: LocalCluster, directory: Path) -> None:
         self.cluster, self.dir = cluster, directory
         (directory / "regency").symlink_to(Path(binary).resolve())
         self.env = {
@@ -56,8 +45,16 @@ class Shell:
     def start(self, line: str) -> subprocess.Popen[bytes]:
         return subprocess.Popen(f"exec {line}", shell=True, cwd=self.dir, env=self.env, stdin=subprocess.PIPE)
 
-    def until_prints(self, line: str, text: str) -> None:
-        until(f"`{line}` prints '{text}'", lambda: text in self.run(line).stdout)
+    def until_prints(self, line: str, text: str, interval: float = 1) -> None:
+        until(f"`{line}` prints '{text}'", lambda: text in self.run(line).stdout, interval=interval)
+
+    def read(self, name: str) -> str:
+        """A file that a started command may not have made yet."""
+        file = self.dir / name
+        return file.read_text() if file.exists() else ""
+
+    def until_has(self, name: str, text: str) -> None:
+        until(f"{name} has '{text}'", lambda: text in self.read(name), details=lambda: self.read(name))
 
     def await_tokens(self) -> None:
         """A follower waits only a second for a token that it lacks. Its list of tokens waits for all earlier writes."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 import os
 import re
-import ssl
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
+from pathlib import Path
 
-from operator_shell import Shell, until
+from harness.http import Client, tls_context
+from harness.wait import until
+from operator_shell import Shell
 
 WEB = {
     "id": "web",
@@ -37,7 +37,7 @@ def exec_in_pipes(shell: Shell) -> None:
     shell.ok("regency service remove suspended")
     shell.fails("regency exec web no-such-program", "no-such-program")
     session = shell.start("regency exec web -- sh -c 'echo inside; sleep 1000' >stopped 2>&1")
-    shell.until_prints("cat stopped", "inside")
+    shell.until_has("stopped", "inside")
     session.terminate()
     assert session.wait() == 143
     assert re.search(r"admin +exec +web\.", shell.ok("regency audit"))
@@ -49,7 +49,7 @@ def exec_in_a_terminal(shell: Shell) -> None:
 
     def enter(line: str, expected: str) -> None:
         shell.ok(f"{tmux} send-keys '{line}' Enter")
-        shell.until_prints(f"{tmux} capture-pane -p", expected)
+        shell.until_prints(f"{tmux} capture-pane -p", expected, interval=0.1)
 
     shell.ok(f"{tmux} new-session -d -x 100 -y 40 sh -i")
     try:
@@ -78,18 +78,15 @@ def exec_is_refused(shell: Shell) -> None:
 def web_terminal_is_refused(shell: Shell) -> None:
     """the pages start no shell for that principal, for a stranger, or for another site"""
     task = shell.json("regency service status web")["app"]["tasks"][0]["id"]
-    url = f"https://{shell.cluster.followers()[0]['http']}/ui/actions/exec/regency-services-1/{task}"
-    context = ssl.create_default_context(cafile=shell.cluster.tls_file("ca.pem"))
+    follower = shell.cluster.followers()[0]["http"]
+    path = f"/ui/actions/exec/regency-services-1/{task}"
+    context = tls_context(Path(shell.cluster.tls_file("ca.pem")))
 
     def status(token_file: str | None, site: str) -> int:
-        headers = {"Content-Type": "application/json", "Sec-Fetch-Site": site}
+        headers = {"Sec-Fetch-Site": site}
         if token_file:
             headers["Authorization"] = "Bearer " + shell.ok(f"cat {token_file}").strip()
-        try:
-            with urlopen(Request(url, b'{"id": "page", "columns": 80}', headers), context=context) as response:
-                return response.status
-        except HTTPError as error:
-            return error.code
+        return Client(follower, context, headers).send("POST", path, {"id": "page", "columns": 80}).status
 
     assert status("demo.token", "same-origin") == 403
     assert status(None, "same-origin") == 401
@@ -167,12 +164,12 @@ def agent_in_another_network(shell: Shell) -> None:
         print("NOT CHECKED: needs root and iproute2")
         return
     session = shell.start("regency exec web -- sh -c 'echo inside; cat' >neighbour.session")
-    shell.until_prints("cat neighbour.session", "inside")
+    shell.until_has("neighbour.session", "inside")
     port = shell.cluster.agents[0]["http"].split(":")[1]
     agent = f"regency agent --master 127.0.0.1:1 --port {port} --work-dir neighbour"
     other = shell.start(f"env -u REGENCY_TLS_CA unshare -n sh -c 'ip link set lo up; exec {agent}' 2>neighbour.log")
     try:
-        shell.until_prints("cat neighbour.log", "refused")
+        shell.until_has("neighbour.log", "refused")
     finally:
         other.terminate()
         other.wait()
@@ -194,12 +191,12 @@ def use_and_events(shell: Shell) -> None:
     assert short[4:] in shell.ok(f"regency explain task {short}")
     follower = shell.start("regency events -f -n 1000 web >events")
     try:
-        shell.until_prints("cat events", short)
+        shell.until_has("events", short)
         leader = shell.cluster.leader()
         shell.cluster.kill(leader)
         shell.cluster.restart(leader)
         shell.ok(f"regency kill {short}")
-        until("the end is an event", lambda: shell.ok("cat events").count(f"{short}  killed") == 1)
+        until("the end is an event", lambda: shell.read("events").count(f"{short}  killed") == 1)
         # Until the stream of deployments is open again.
         shell.until_prints("regency service restart web; cat events", "/web  deployed  restart")
     finally:
@@ -225,7 +222,7 @@ def data_goes_after_a_question(shell: Shell) -> None:
         shell.fails(f"script -qec 'regency {command}' /dev/null", "not confirmed", "\n")
     assert shell.json("regency volume list")["volumes"] == [volume]
     assert "DESTROYS the volume db." in shell.ok("script -qec 'regency service remove db' /dev/null", "y\n")
-    until("the volume is destroyed", lambda: not shell.json("regency volume list")["volumes"])
+    until("the volume is destroyed", lambda: not shell.json("regency volume list")["volumes"], interval=1)
 
 
 SCENARIOS = [

@@ -2,11 +2,11 @@
 
 import sys
 
-from example import Example
-from load import Load
+from harness.load import Load
+from harness.manual.example import Example
+from harness.manual.terminal import TRAEFIK_PORT, Terminal
+from harness.workspace import workspace
 from project import Project
-from terminal import TRAEFIK_PORT, Terminal
-from workspace import workspace
 
 STABLE_PORTS = "32400-32699"
 
@@ -23,7 +23,8 @@ def follow_page(terminal: Terminal) -> None:
 
 def main(program: str) -> None:
     with workspace("applications") as (directory, stack):
-        follow_page(Terminal(program, Example("docs/workloads/applications.md"), directory, stack, STABLE_PORTS))
+        example = Example("docs/workloads/applications.md")
+        follow_page(Terminal(program, example, directory, stack, STABLE_PORTS, "--masters=1"))
     print("the example works as the page shows")
 
 

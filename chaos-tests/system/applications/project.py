@@ -4,7 +4,7 @@ import os
 import shutil
 from pathlib import Path
 
-from cluster import CHECKOUT
+from harness import CHECKOUT
 
 
 class Project:

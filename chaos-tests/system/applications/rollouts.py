@@ -5,12 +5,12 @@ import sys
 from pathlib import Path
 from signal import SIGKILL
 
-from load import Load
-from machines import ADDRESSES, TRAEFIK_PORT
+from harness.load import Load
+from harness.machines import ADDRESSES, TRAEFIK_PORT
+from harness.wait import eventually
+from harness.workspace import workspace
 from project import Project
 from shop_cluster import WEB, ShopCluster
-from wait import eventually
-from workspace import workspace
 
 BROKEN_MIGRATION = "alter table stok add price integer;\n"
 # It records each run, and lasts until the test releases it.
@@ -48,7 +48,7 @@ def killed_leader(cluster: ShopCluster, project: Project, load: Load) -> None:
     project.replace("schema.sql", BROKEN_MIGRATION, SLOW_MIGRATION)
     cluster.regency("apply", "shop", "--detach")
     eventually(lambda: has_migrations(cluster, 1), 60)
-    leader = eventually(cluster.leader, 30)
+    leader = cluster.leader()
     cluster.stop(f"m{leader}", SIGKILL)
     cluster.await_greetings("Hello", "Hello")
     cluster.query("update runs set released = true")

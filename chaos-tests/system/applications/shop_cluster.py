@@ -4,22 +4,24 @@ import json
 import os
 from typing import Any
 
-from load import request
-from machines import TRAEFIK_PORT, Machines
-from wait import eventually
+from harness.load import request
+from harness.machines import TRAEFIK_PORT, Machines
+from harness.wait import eventually
 
 WEB = "/shop/web"
 
 
 class ShopCluster(Machines):
     running_agents = ("a1", "a2")
-    agent_flags = ("--executor-environment-variables=" + json.dumps({"PATH": os.environ["PATH"]}),)
     has_docker = False
     has_vips = False
 
+    def agent_flags(self, name: str) -> list[str]:
+        variables = json.dumps({"PATH": os.environ["PATH"]})
+        return [*super().agent_flags(name), f"--executor-environment-variables={variables}"]
+
     def add_agent(self, name: str) -> None:
         self.running_agents += (name,)
-        self.stack.callback(self.stop_tasks, name)
         self.start_agent(name)
 
     def listing(self, app: str) -> dict[str, Any]:
@@ -55,6 +57,6 @@ class ShopCluster(Machines):
             assert "node_load1 " in self.run("curl", "-sS", f"{endpoint['address']}:{endpoint['port']}/metrics")
 
     def kill_time(self, task: str) -> float:
-        [record] = json.loads(self.page(self.leader(), f"/tasks?task_id={task}"))["tasks"]
+        [record] = self.master(self.leader()).get(f"/tasks?task_id={task}")["tasks"]
         assert record["state"] == "TASK_KILLED", record
         return record["statuses"][-1]["timestamp"]

@@ -4,7 +4,9 @@ import json
 from collections import Counter
 from dataclasses import replace
 
-from api import WEST, Client, Json, app, job, until
+from api import WEST, JobClient, app, job
+from harness.http import Json
+from harness.wait import eventually
 from mock_peer import Reply, Request, add_peers
 from peer_cluster import PeerCluster, password
 from routes import HIDDEN, TARGET, Call, aimed_calls, described_calls, mesos_calls
@@ -35,10 +37,10 @@ def populate(west: PeerCluster) -> Json:
         assert not local.get("/v2/deployments")
         return local.get("/v2/tasks")["tasks"][0]
 
-    return until(running_task)
+    return eventually(running_task)
 
 
-def contents(admin: Client) -> list[object]:
+def contents(admin: JobClient) -> list[object]:
     paths = ("/v2/apps", "/quota", "/weights", "/maintenance/schedule", "/regency/drains", "/v2/leader")
     run = admin.has_run(TARGET, "running")
     return [*map(admin.get, paths), run["id"], admin.get("/regency/audit")["records"]]

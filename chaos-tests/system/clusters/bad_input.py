@@ -4,7 +4,8 @@ import json
 import shutil
 import threading
 
-from api import WEST, job, until
+from api import WEST, job
+from harness.wait import eventually
 from mock_peer import Reply, Request, add_peers
 from peer_cluster import PeerCluster
 
@@ -23,11 +24,11 @@ def check_unknown_cluster(east: PeerCluster) -> None:
 
 def check_broken_file(east: PeerCluster, west: PeerCluster) -> None:
     east.set_peers({"name": "west", "masters": ["127.0.0.1:port"]})
-    message = until(lambda: problems(east, "peer-clusters-invalid", 1))
+    message = eventually(lambda: problems(east, "peer-clusters-invalid", 1))
     assert "peers[0].masters" in message, message
     east.client().send("GET", f"{WEST}/regency/identity").expect(200, "east:admin")
     east.connect(west)
-    until(lambda: problems(east, "peer-clusters-invalid", 0))
+    eventually(lambda: problems(east, "peer-clusters-invalid", 0))
 
 
 def check_bad_peers(east: PeerCluster, west: PeerCluster) -> None:
@@ -54,7 +55,7 @@ def check_bad_peers(east: PeerCluster, west: PeerCluster) -> None:
     assert admin.await_run("detour", "succeeded")["cluster"] == "west"
     admin.await_run("stuck", "waiting", "too old")
 
-    until(lambda: problems(east, "peer-cluster-unreachable", len(peers)))
+    eventually(lambda: problems(east, "peer-cluster-unreachable", len(peers)))
     listed = admin.clusters()
     assert not listed["west"]["error"] and listed["west"]["summary"]["agents"] == 1, listed
     for name, (_, words) in peers.items():
@@ -76,14 +77,14 @@ def check_restored_peer(east: PeerCluster, west: PeerCluster) -> None:
         job("open", f"test -e {ledger} || pause=600; echo started >> {ledger}; exec sleep ${{pause:-0}}", "west")
     )
     admin.await_run("open", "running")
-    until(lambda: has_started(1))
+    eventually(lambda: has_started(1))
     admin.start(job("unwanted", "exec sleep 600", "west"))
     admin.await_run("unwanted", "running")
     admin.send("POST", "/regency/jobs/open/give-up").expect(409, "unknown")
 
-    west.kill_master(1)
-    shutil.rmtree(west.directory / "m1")
-    west.regency("snapshot", "restore", "backup", "--data-dir=m1", f"--member={west.member(1)}")
+    west.stop("m1")
+    shutil.rmtree(west.data_dir(1))
+    west.regency("snapshot", "restore", "backup", f"--data-dir={west.data_dir(1)}", f"--member={west.member(1)}")
     west.start_master(1)
     admin.await_run("open", "unknown", "restored")
     admin.start(job("later", "true", "west"))

@@ -5,15 +5,15 @@ from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 from typing import Callable
 
-from api import WEST, Client, app, job
+from api import WEST, JobClient, app, job
+from harness.wait import eventually
 from peer_cluster import PeerCluster
-from wait import eventually
 
 ROUNDS = 5
 SUBMITTERS = 8
 
 
-def read_ms(client: Client, path: str, count: int) -> float:
+def read_ms(client: JobClient, path: str, count: int) -> float:
     """The median."""
     times = []
     with client.session() as session:
@@ -24,7 +24,7 @@ def read_ms(client: Client, path: str, count: int) -> float:
     return 1000 * median(times)
 
 
-def runs_per_second(home: Client, clusters: list[str], count: int) -> float:
+def runs_per_second(home: JobClient, clusters: list[str], count: int) -> float:
     name = f"round-{time.monotonic_ns()}"
 
     def submit(first: int) -> None:

@@ -4,7 +4,9 @@ import os
 import re
 from pathlib import Path
 
-from api import WEST, app, job, until
+from api import WEST, app, job
+from harness import CHECKOUT
+from harness.wait import eventually
 from peer_cluster import PeerCluster, password
 
 
@@ -18,7 +20,7 @@ def app_ids(cluster: PeerCluster) -> set[str]:
 
 
 def check_marathon(east: PeerCluster, west: PeerCluster) -> None:
-    python = ["env", f"PYTHONPATH={os.environ['PYTHONPATH']}", f"{os.environ['MARATHON_ENVIRONMENT']}/bin/python", "-B"]
+    python = ["env", f"PYTHON={os.environ['MARATHON_ENVIRONMENT']}/bin/python", CHECKOUT / "chaos-tests/support/python"]
     script = Path(__file__).with_name("marathon_client.py")
     east.run(*python, script, f"https://{east.addresses[1]}{WEST}", east.pki / "ca.pem", password("admin"))
     expect(west.regency("audit"), "east:admin .*/python")
@@ -41,7 +43,7 @@ def check_workflow(east: PeerCluster) -> None:
 
 def check_stop(east: PeerCluster, west: PeerCluster) -> None:
     east.client().start(job("long", "echo at work; exec sleep 600", "west"))
-    until(lambda: expect(east.regency("job", "logs", "long"), "at work"))
+    eventually(lambda: expect(east.regency("job", "logs", "long"), "at work"))
     east.regency("job", "stop", "long")
     [attempt] = east.client().await_run("long", "stopped")["attempts"]
     [task] = west.client().get(f"/tasks?task_id={attempt['taskId']}")["tasks"]
@@ -68,7 +70,7 @@ def check_silent_peer(east: PeerCluster, west: PeerCluster) -> None:
     admin = east.client()
     admin.start(job("cut-off", "case $MESOS_SANDBOX in */west/a1/*) exec sleep 600; esac", "west", "east"))
     assert admin.await_run("cut-off", "running")["cluster"] == "west"
-    west.kill_master(1)
+    west.stop("m1")
     admin.await_run("cut-off", "unknown")
     expect(east.regency("cluster", "list", status=None), "west .*unreachable")
     expect(east.regency("service", "list", "--cluster", "all", status=1), "/broken", "unreachable")
@@ -84,7 +86,7 @@ def check_silent_peer(east: PeerCluster, west: PeerCluster) -> None:
         jobs = west.client().get("/regency/jobs")["jobs"]
         assert [it["latestState"] for it in jobs if "cut-off" in it["id"]] == ["stopped"], jobs
 
-    until(is_guest_stopped)
+    eventually(is_guest_stopped)
 
 
 def check(east: PeerCluster, west: PeerCluster) -> None:

@@ -1,14 +1,11 @@
-"""The link from east to west: a relay before each master. It ends TLS, so that it can lose chosen responses."""
+"""The link from east to west: a proxy before each master. It ends TLS, so that it can lose chosen responses."""
 
-import json
+import socket
 import ssl
 import threading
-from dataclasses import replace
-from functools import partial
-from typing import Optional
+from contextlib import ExitStack
 
-from api import Client
-from mock_peer import Reply, Request, serve
+from harness.proxy import Proxy, body_of
 from peer_cluster import PeerCluster
 
 
@@ -19,11 +16,7 @@ class Link:
         self.placement_lost = threading.Event()
         self.heal()
         west.stack.callback(self.heal)
-        self.addresses: list[str] = []
-        for node in west.ports:
-            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            tls.load_cert_chain(west.pki / f"master-{node}.pem", west.pki / f"master-{node}.key")
-            self.addresses.append(serve(west.stack, partial(self.relay, west.peer_client("east", node)), tls))
+        self.addresses = [LinkProxy(self, west, node).address for node in west.ports]
 
     def cut(self) -> None:
         """Requests get no response, and arrive late, when the link heals."""
@@ -39,15 +32,23 @@ class Link:
         self.is_lossy = False
         self.connected.set()
 
-    def relay(self, master: Client, request: Request) -> Optional[Reply]:
-        is_late = not self.connected.is_set()
-        if is_late and request.body:
-            self.request_held.set()
-        self.connected.wait()
-        headers = {name: value for name, value in request.headers.items() if "regency" in name}
-        body = json.loads(request.body or "null")
-        response = replace(master, headers=headers).send(request.method, request.path, body)
-        if self.is_lossy and response.status == 200 and b'"start":{' in request.body:
-            self.placement_lost.set()
-        is_lost = is_late or (self.is_lossy and self.placement_lost.is_set())
-        return None if is_lost else Reply(response.status, response.text)
+
+class LinkProxy(Proxy):
+    def __init__(self, link: Link, west: PeerCluster, node: int) -> None:
+        self.link = link
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(west.pki / f"master-{node}.pem", west.pki / f"master-{node}.key")
+        super().__init__(west.addresses[node], tls, west.peer_client("east", node).context)
+        west.stack.callback(self.close)
+
+    def exchange(self, request: bytes, stack: ExitStack) -> tuple[socket.socket, bytes]:
+        link = self.link
+        is_late = not link.connected.is_set()
+        if is_late and body_of(request):
+            link.request_held.set()
+        link.connected.wait()
+        master, response = super().exchange(request, stack)
+        if link.is_lossy and response.startswith(b"HTTP/1.1 200") and b'"start":{' in body_of(request):
+            link.placement_lost.set()
+        is_lost = is_late or (link.is_lossy and link.placement_lost.is_set())
+        return master, b"" if is_lost else response

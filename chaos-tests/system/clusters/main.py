@@ -11,8 +11,8 @@ import bad_input
 import bench
 import clients
 import overflow
+from harness.workspace import workspace
 from peer_cluster import PeerCluster, start_pair
-from workspace import workspace
 
 
 @dataclass

@@ -1,6 +1,5 @@
 """An HTTP server in the place of a peer's master."""
 
-import ssl
 import threading
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
@@ -8,7 +7,7 @@ from http.client import HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Callable, Optional
 
-from api import until
+from harness.wait import eventually
 from peer_cluster import PeerCluster
 
 
@@ -27,7 +26,7 @@ class Reply:
     media_type: str = "application/json"
 
 
-def serve(stack: ExitStack, respond: Callable[[Request], Optional[Reply]], tls: Optional[ssl.SSLContext] = None) -> str:
+def serve(stack: ExitStack, respond: Callable[[Request], Optional[Reply]]) -> str:
     """Returns its address. Without a reply, it closes the connection."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -49,8 +48,6 @@ def serve(stack: ExitStack, respond: Callable[[Request], Optional[Reply]], tls: 
         do_POST = do_GET
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    if tls:
-        server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
     threading.Thread(target=server.serve_forever, args=(0.1,), daemon=True).start()
     stack.callback(server.server_close)
     stack.callback(server.shutdown)
@@ -66,4 +63,4 @@ def add_peers(east: PeerCluster, west: PeerCluster, mocks: dict[str, Callable[[R
         listed = east.client().clusters()
         assert mocks.keys() < listed.keys(), listed
 
-    until(are_listed)
+    eventually(are_listed)

@@ -4,10 +4,10 @@ import fcntl
 from collections import Counter
 from functools import partial
 
-from api import job, until
+from api import job
+from harness.wait import eventually
 from link import Link
 from peer_cluster import PeerCluster
-from wait import eventually
 
 RUNS = "/regency/jobs/work/runs"
 
@@ -30,7 +30,7 @@ class Overflow:
         self.n_submitted = 0
         east.connect(west, self.link.addresses)
         command = f'echo "$NUMBER $MESOS_SANDBOX" >> {self.ledger}; exec flock --shared {self.latch.name} true'
-        until(lambda: self.east.client().call("PUT", "/regency/jobs", job("work", command, "east", "west")))
+        eventually(lambda: self.east.client().call("PUT", "/regency/jobs", job("work", command, "east", "west")))
 
     def starts(self) -> list[tuple[int, str]]:
         """The number and the cluster of each task, as it wrote them."""
@@ -43,7 +43,7 @@ class Overflow:
         client = self.east.client()
         for number in numbers:
             client.headers["Idempotency-Key"] = f"run-{number}"
-            until(partial(client.call, "POST", RUNS, {"env": {"NUMBER": str(number)}}))
+            eventually(partial(client.call, "POST", RUNS, {"env": {"NUMBER": str(number)}}))
         self.n_submitted += len(numbers)
 
     def fill(self, numbers: range) -> None:
@@ -53,7 +53,7 @@ class Overflow:
             running = Counter(cluster for number, cluster in self.starts() if number in numbers)
             assert running == {"east": self.east.cpus, "west": self.west.cpus}, running
 
-        until(are_full)
+        eventually(are_full)
 
     def has_peer_metrics(self) -> None:
         """The gauges that the dashboards show, while both clusters are full."""
@@ -75,12 +75,12 @@ class Overflow:
         self.submit(numbers[:4])
         assert self.link.placement_lost.wait(60), "nothing was placed"
         self.release()
-        until(self.has_unknown_runs)
+        eventually(self.has_unknown_runs)
 
         def has_run_unseen() -> None:
             assert any(number in numbers and cluster == "west" for number, cluster in self.starts()), self.starts()
 
-        until(has_run_unseen)
+        eventually(has_run_unseen)
         self.link.heal()
         self.submit(numbers[4:])
         self.release()
@@ -94,7 +94,7 @@ class Overflow:
 
     def kill_leaders(self, numbers: range) -> None:
         self.fill(numbers)
-        until(self.has_peer_metrics)
+        eventually(self.has_peer_metrics)
         self.fail_over()
 
     def kill_leaders_while_cut(self, numbers: range) -> None:
@@ -109,12 +109,12 @@ class Overflow:
         leaders = {it: it.leader() for it in (self.east, self.west)}
         self.resume()
         for cluster, node in leaders.items():
-            cluster.kill_master(node)
+            cluster.stop(f"m{node}")
         for cluster, node in leaders.items():
             assert len(cluster.ports) == 1 or cluster.leader() != node
             cluster.start_master(node)
         for cluster, node in leaders.items():
-            until(partial(cluster.client(node=node).get, "/regency/jobs"))
+            eventually(partial(cluster.client(node=node).get, "/regency/jobs"))
 
     def resume(self) -> None:
         """Releases the runs, and returns when the first of those that waited has started."""
@@ -127,13 +127,13 @@ class Overflow:
         eventually(has_grown, 60, interval=0.01)
 
     def check_each_ran_once(self) -> None:
-        until(lambda: self.east.client().has_successes("work", self.n_submitted), 90 + self.n_submitted)
+        eventually(lambda: self.east.client().has_successes("work", self.n_submitted), 90 + self.n_submitted)
 
         def is_west_idle() -> None:
             jobs = self.west.client().get("/regency/jobs")["jobs"]
             assert not any(it["unfinishedRuns"] for it in jobs), jobs
 
-        until(is_west_idle)
+        eventually(is_west_idle)
         counts = Counter(number for number, _ in self.starts())
         wrong = {number: counts[number] for number in range(self.n_submitted) if counts[number] != 1}
         assert not wrong, f"starts by run: {wrong}"

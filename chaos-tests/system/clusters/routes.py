@@ -7,7 +7,9 @@ from typing import NamedTuple
 from urllib.parse import urlencode
 from uuid import uuid4
 
-from api import Client, Json, app, job, until
+from api import JobClient, app, job
+from harness.http import Json
+from harness.wait import eventually
 
 # The id of an app and of a job, and a word in their commands.
 TARGET = "shop"
@@ -31,7 +33,7 @@ class Call(NamedTuple):
         return self.method == "GET" or "'type': 'GET_" in str(self.body)
 
 
-def described_calls(admin: Client, task: Json) -> Iterator[Call]:
+def described_calls(admin: JobClient, task: Json) -> Iterator[Call]:
     values = {
         "app": f"{TARGET}/web",
         "run": "latest",
@@ -47,7 +49,7 @@ def described_calls(admin: Client, task: Json) -> Iterator[Call]:
             yield Call(method.upper(), path, body)
 
 
-def aimed_calls(admin: Client, task: Json) -> Iterator[Call]:
+def aimed_calls(admin: JobClient, task: Json) -> Iterator[Call]:
     """For the routes whose examples are missing or name other objects, and so get no further than the parser."""
     framework = admin.get("/v2/info")["frameworkId"]
     session = {"framework": framework, "task": task["id"], "id": uuid4().hex}
@@ -56,7 +58,7 @@ def aimed_calls(admin: Client, task: Json) -> Iterator[Call]:
     yield Call("POST", "/regency/exec/wait", session)
     stdout = f"/frameworks/{framework}/executors/{task['id']}/runs/latest/stdout"
     download = Call("GET", f"/regency/agents/{task['slaveId']}/files/download?path={stdout}")
-    until(lambda: admin.send(*download).expect(200, HIDDEN))
+    eventually(lambda: admin.send(*download).expect(200, HIDDEN))
     yield download
     yield Call("GET", f"/regency/explain?task={task['id']}")
     yield Call("POST", "/regency/audit/log-level?master=1&level=1&duration_ms=1")
@@ -69,7 +71,7 @@ def aimed_calls(admin: Client, task: Json) -> Iterator[Call]:
     yield Call("POST", "/v2/tasks/delete", {"ids": [task["id"]]})
 
 
-def mesos_calls(admin: Client, task: Json) -> Iterator[Call]:
+def mesos_calls(admin: JobClient, task: Json) -> Iterator[Call]:
     agent = {"agent_id": {"value": task["slaveId"]}}
     framework = admin.get("/v2/info")["frameworkId"]
     machines = [{"hostname": "127.0.0.1", "ip": "127.0.0.1"}]

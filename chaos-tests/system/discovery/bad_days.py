@@ -5,12 +5,12 @@ import sys
 import time
 from pathlib import Path
 
-from load import Load
-from machines import TRAEFIK_PORT, Machines
+from harness.load import Load
+from harness.machines import TRAEFIK_PORT, Machines
+from harness.wait import eventually
+from harness.workspace import workspace
 from phases import PHASES
 from shop import WEB_APPS, Shop
-from wait import eventually
-from workspace import workspace
 
 CLIENTS = [("web.example", 0.02)] * 3 + [(f"{app}.example", 0.3) for app in WEB_APPS]
 

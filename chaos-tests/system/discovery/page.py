@@ -4,10 +4,10 @@ import socket
 import struct
 import sys
 
-from example import Example
-from load import Load
-from terminal import TRAEFIK_PORT, Terminal
-from workspace import workspace
+from harness.load import Load
+from harness.manual.example import Example
+from harness.manual.terminal import TRAEFIK_PORT, Terminal
+from harness.workspace import workspace
 
 STABLE_PORTS = "32100-32399"
 DNS_PORT = 5058
@@ -40,7 +40,8 @@ def follow_page(terminal: Terminal) -> None:
 
 def main(program: str) -> None:
     with workspace("discovery") as (directory, stack):
-        follow_page(Terminal(program, Example("docs/workloads/discovery.md"), directory, stack, STABLE_PORTS))
+        example = Example("docs/workloads/discovery.md")
+        follow_page(Terminal(program, example, directory, stack, STABLE_PORTS, "--masters=1"))
     print("the example works as the page shows")
 
 

@@ -8,11 +8,10 @@ from functools import partial
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
 import definitions
-from cluster import MASTERS
-from load import Load
-from machines import ADDRESSES, AGENTS, MACHINES, Machines
+from harness.load import Load
+from harness.machines import ADDRESSES, AGENTS, MACHINES, MASTERS, Machines
+from harness.wait import eventually
 from shop import WEB_APPS, Shop, has_series
-from wait import eventually
 
 UPGRADES = int(os.environ.get("UPGRADES", 10))
 OUTAGE_SECONDS = int(os.environ.get("OUTAGE_SECONDS", 300))

@@ -4,11 +4,11 @@ import json
 from typing import Any
 
 import definitions
-import prometheus
 from definitions import Definition
-from load import request
-from machines import ADDRESSES, MACHINES, TRAEFIK_PORT, Machines
-from wait import eventually
+from harness import prometheus
+from harness.load import request
+from harness.machines import ADDRESSES, MACHINES, TRAEFIK_PORT, Machines
+from harness.wait import eventually
 
 WEB_APPS = ("web", "bridge", "dcos-bridge", "dcos-host")
 

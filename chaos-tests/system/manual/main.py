@@ -3,9 +3,9 @@
 import sys
 import time
 
-from example import Example, all_examples
-from terminal import Terminal
-from workspace import workspace
+from harness.manual.example import Example, all_examples
+from harness.manual.terminal import Terminal
+from harness.workspace import workspace
 
 STABLE_PORTS = "32700-32759"
 # Tests in other folders run these, with Traefik and under load.
@@ -16,7 +16,9 @@ def passes(program: str, example: Example) -> bool:
     start = time.monotonic()
     try:
         assert example.steps, f"{example.page} has no example"
-        assert example.page not in TRAEFIK_PAGES, f"{example.page} has its own command; see chaos-tests/system/manual/run"
+        assert example.page not in TRAEFIK_PAGES, (
+            f"{example.page} has its own command; see chaos-tests/system/manual/run"
+        )
         with workspace("manual") as (directory, stack):
             Terminal(program, example, directory, stack, STABLE_PORTS).follow(example.steps)
     except AssertionError as error:

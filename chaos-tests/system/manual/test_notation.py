@@ -2,8 +2,8 @@
 
 import unittest
 
-from comparison import matches
-from example import parse_steps
+from harness.manual.comparison import matches
+from harness.manual.example import parse_steps
 
 
 class Notation(unittest.TestCase):

@@ -6,15 +6,15 @@ import re
 import signal
 from typing import Callable
 
-import prometheus
-from cluster import ADDRESSES, SHIFTED, Cluster
+from harness import prometheus
+from harness.wait import eventually
+from problem_cluster import ADDRESSES, PROBLEM_SECONDS_MAX, SHIFTED, ProblemCluster
 from view import View
-from wait import eventually
 
 Fault = Callable[[View], None]
 
 
-def apply(cluster: Cluster, app: str, command: str, agent: str, *flags: str, **fields: object) -> None:
+def apply(cluster: ProblemCluster, app: str, command: str, agent: str, *flags: str, **fields: object) -> None:
     definition = {"id": app, "cmd": command, "cpus": 0.1, "mem": 32, "constraints": [["hostname", "IS", agent]]}
     file = cluster.directory / f"{app[1:]}.json"
     file.write_text(json.dumps(definition | fields))
@@ -109,7 +109,7 @@ def link(view: View) -> None:
             assert prometheus.query(f'regency_raft_newest_entry_age_seconds{{instance="m{cut}.example:5050"}} > 70')
 
         # From here on, these would only have to wait.
-        eventually(is_a_minute_behind)
+        eventually(is_a_minute_behind, PROBLEM_SECONDS_MAX)
         for misleading in ("RegencyMasterBehind", "RegencyMemberUnhealthy"):
             assert not prometheus.alerts(misleading, {}), f"{misleading} is pending"
         view.summary(one_way)

@@ -10,11 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-import prometheus
-from cluster import Cluster
+import monitoring
 from faults import ROUNDS, Fault
+from harness import prometheus
+from harness.wait import eventually, interrupted
+from problem_cluster import ProblemCluster
 from view import View
-from wait import eventually, interrupted
 
 
 def ends(fault: Fault, view: View) -> bool:
@@ -32,7 +33,7 @@ def is_quiet() -> None:
     assert not alerts, f"alerts without a fault: {alerts}"
 
 
-def run_round(cluster: Cluster, faults: list[Fault], failures: list[str]) -> bool:
+def run_round(cluster: ProblemCluster, faults: list[Fault], failures: list[str]) -> bool:
     """Adds what was wrong to `failures`, and returns whether all faults were repaired."""
     began = time.monotonic()
     views = [View(cluster, fault.__name__) for fault in faults]
@@ -44,11 +45,11 @@ def run_round(cluster: Cluster, faults: list[Fault], failures: list[str]) -> boo
             raise
     if all(ended):
         eventually(cluster.is_healthy, 30)
-        eventually(prometheus.scrapes_all, 30)
+        eventually(monitoring.scrapes_all, 30)
         eventually(is_quiet, 60)
     failures += [view.name for view in views if view.has_failed]
     expected = [problem for view in views for problem in view.expected]
-    misleading = [it for it in prometheus.fired_since(began) if not any(one.explains(it) for one in expected)]
+    misleading = [it for it in monitoring.fired_since(began) if not any(one.explains(it) for one in expected)]
     failures += [f"misleading alert {it}" for it in misleading]
     return all(ended)
 
@@ -64,9 +65,9 @@ def main(program: str, tools: str, *names: str) -> int:
     print(f"logs are in {directory}, and stay there after a failure", flush=True)
     failures: list[str] = []
     with ExitStack() as stack:
-        cluster = Cluster(Path(program), Path(tools), directory, stack)
+        cluster = ProblemCluster(Path(program), Path(tools), directory, stack)
         cluster.start()
-        prometheus.start(cluster)
+        monitoring.start(cluster)
         for faults in ROUNDS:
             faults = [it for it in faults if it.__name__ in chosen]
             if faults and not run_round(cluster, faults, failures):

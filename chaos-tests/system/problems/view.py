@@ -6,10 +6,11 @@ import time
 from dataclasses import dataclass, field
 from typing import Optional
 
-import prometheus
-from cluster import CHECKOUT, Cluster
-from prometheus import Labels
-from wait import eventually
+from harness import CHECKOUT, prometheus
+from harness.prometheus import Labels
+from harness.wait import eventually
+from monitoring import RUNBOOKS
+from problem_cluster import PROBLEM_SECONDS_MAX, ProblemCluster
 
 # As deploy/runbooks/README.md promises.
 ALERT_ENDS_WITHIN = 30
@@ -46,7 +47,7 @@ class Problem:
 
 @dataclass
 class View:
-    cluster: Cluster
+    cluster: ProblemCluster
     name: str
     # The problems whose alerts this fault may raise.
     expected: list[Problem] = field(default_factory=list)
@@ -73,7 +74,7 @@ class View:
         return str(lines[0])
 
     def notes(self, node: int) -> list[str]:
-        notes = re.findall(r'<p class="note[^>]*>(.*?)</p>', self.cluster.page(node, "/ui"), re.S)
+        notes = re.findall(r'<p class="note[^>]*>(.*?)</p>', self.cluster.master(node).request("GET", "/ui"), re.S)
         return [html.unescape(re.sub(r"<[^>]*>", "", it)) for it in notes]
 
     def note(self, problem: Problem, node: int) -> str:
@@ -89,13 +90,13 @@ class View:
         )
         annotations = alerts[0]["annotations"]
         assert problem.subject in annotations["summary"], f"{problem.subject} is not named: {annotations}"
-        assert annotations["runbook_url"] == f"{prometheus.RUNBOOKS}/{problem.runbook}.md", annotations
+        assert annotations["runbook_url"] == f"{RUNBOOKS}/{problem.runbook}.md", annotations
         return str(annotations["summary"])
 
     def shows(self, problem: Problem, status: int = 0, follower: Optional[int] = None) -> None:
-        self.say("status: " + eventually(lambda: self.status_line(problem, status)))
+        self.say("status: " + eventually(lambda: self.status_line(problem, status), PROBLEM_SECONDS_MAX))
         self.say("page:   " + eventually(lambda: self.note(problem, follower or self.cluster.followers()[0]), 20))
-        self.say(f"alert:  {problem.alert}: " + eventually(lambda: self.summary(problem)))
+        self.say(f"alert:  {problem.alert}: " + eventually(lambda: self.summary(problem), PROBLEM_SECONDS_MAX))
 
     def commands(self, problem: Problem, title: str) -> list[tuple[str, int]]:
         """Those of a section of the runbook, each with the status that the runbook gives it."""

@@ -10,10 +10,10 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections import Counter
 
-from cluster import PATIENCE_SECONDS, Cluster
+from harness.local_cluster import LocalCluster
+from harness.wait import PATIENCE_SECONDS, until
 
 N_TASKS = 30
 # How many have run when the leader is hit.
@@ -41,11 +41,13 @@ def say_hello(class_path, masters, strike, may_be_lost=(), **variables):
     scheduler = subprocess.Popen(
         ['java', '-cp', class_path, 'HelloScheduler', masters, str(N_TASKS), command],
         stdout=subprocess.PIPE, universal_newlines=True, env=dict(os.environ, **variables))
+
+    def has_launched():
+        check(scheduler.poll() is None, 'the scheduler has ended early')
+        return len(runs(ledger)) >= RUN_BEFORE
+
     try:
-        deadline = time.time() + LIMIT_SECONDS
-        while len(runs(ledger)) < RUN_BEFORE:
-            check(scheduler.poll() is None and time.time() < deadline, 'the scheduler launches nothing')
-            time.sleep(0.05)
+        until('tasks have run', has_launched, LIMIT_SECONDS, interval=0.05)
         strike()
         said, _ = scheduler.communicate(timeout=LIMIT_SECONDS)
         counted = runs(ledger)
@@ -79,7 +81,7 @@ def expect_refusal(class_path, masters, words, **variables):
 
 
 def secured(binary, class_path):
-    with Cluster(binary, '--timing', 'wan', '--tls') as cluster:
+    with LocalCluster(binary, '--timing', 'wan', '--tls') as cluster:
         masters = ','.join('https://' + master['http'] for master in cluster.masters)
         principal, secret = cluster.credential()
         good = dict(REGENCY_TLS_CA=cluster.tls_file('master-ca.pem'), HELLO_PRINCIPAL=principal, HELLO_SECRET=secret)
@@ -110,8 +112,8 @@ def main(binary, class_paths):
     secured(binary, class_paths[0])
     for class_path in class_paths:
         # On a busy machine, masters with the usual timing find no leader that lasts.
-        with Cluster(binary, '--timing', 'wan') as cluster:
-            masters = ','.join(master['http'] for master in cluster.masters)
+        with LocalCluster(binary, '--timing', 'wan', '--zk-facade') as cluster:
+            masters = cluster.addresses()
             leader = cluster.leader()
             say_hello(class_path, masters, lambda: cluster.kill(leader))
             print('%d tasks ran once each; the leader was killed' % N_TASKS, flush=True)

@@ -4,19 +4,18 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPException
+
+from harness.http import Client
 
 
 def request(port: int, host: str) -> str:
-    with closing(HTTPConnection("127.0.0.1", port, timeout=20)) as connection:
-        # Traefik would repeat a GET that fails on a reused connection: see `Transport` in Go's net/http.
-        connection.request("POST", "/", headers={"Host": host})
-        response = connection.getresponse()
-        body = response.read().decode()
-    assert response.status == 200, f"{host}: {response.status} {body.strip()}"
-    return body
+    # Traefik would repeat a GET that fails on a reused connection: see `Transport` in Go's net/http.
+    response = Client(f"127.0.0.1:{port}", headers={"Host": host}, timeout=20).send("POST", "/")
+    assert response.status == 200, f"{host}: {response.status} {response.text.strip()}"
+    return response.text
 
 
 @dataclass
@@ -89,7 +88,7 @@ class Load:
                 body = request(self.port, host)
                 with self.changed:
                     tally.responses[body] += 1
-            except (AssertionError, HTTPException, OSError, ValueError) as error:
+            except (AssertionError, HTTPException, OSError) as error:
                 tally.failures.append(f"{time.strftime('%T', time.gmtime())} {error!r}")
             with self.changed:
                 tally.slowest = max(tally.slowest, time.monotonic() - began)

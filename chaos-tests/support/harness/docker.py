@@ -5,7 +5,9 @@ import shutil
 import subprocess
 import tempfile
 
-SCRIPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), '../../../.ci/docker')
+from harness import CHECKOUT
+
+SCRIPT = CHECKOUT / '.ci/docker'
 # The image that it has.
 IMAGE = 'busybox'
 # The script's status where no engine can run.

@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from comparison import matches
-from example import Example, Step
-from traefik import default_certificate
-from wait import eventually
-from workspace import reserve_port
+from harness.manual.comparison import matches
+from harness.manual.example import Example, Step
+from harness.traefik import default_certificate
+from harness.wait import eventually
+from harness.workspace import reserve_port
 
 COMMAND_SECONDS_MAX = 150
 # The ports that pages name: the default `--port-base` of `regency local`, and Traefik's entry point.
@@ -69,12 +69,18 @@ def cluster_description(log: Path) -> dict[str, Any]:
 
 
 class Terminal:
-    def __init__(self, program: str, example: Example, directory: Path, stack: ExitStack, stable_ports: str) -> None:
-        """Tests that may run at the same time need different `stable_ports`, between 32100 and the ephemeral ports."""
+    def __init__(
+        self, program: str, example: Example, directory: Path, stack: ExitStack, stable_ports: str, *flags: str
+    ) -> None:
+        """Tests that may run at the same time need different `stable_ports`, between 32100 and the ephemeral ports.
+
+        The `flags` are added to those of the page for `regency local`.
+        """
         self.example = example
         self.directory = directory
         self.stack = stack
-        self.stable_ports = stable_ports
+        # With the `wan` timing, a busy machine causes no election.
+        self.flags = ["--port-base=0", "--timing=wan", "--json", f"--master-flag=--stable-ports={stable_ports}", *flags]
         # From the ports of the page to those in use.
         self.ports: dict[int, int] = {}
         # Shell code that precedes each command.
@@ -104,11 +110,9 @@ class Terminal:
                 self.check(step)
 
     def start_cluster(self, command: str) -> None:
-        # With the `wan` timing, a busy machine causes no election.
-        flags = f"--port-base 0 --timing wan --json --master-flag=--stable-ports={self.stable_ports}"
         command, _, json_file = command.partition(" --json > ")
-        log = self.spawn(f"{command} {flags}", json_file or "regency.log")
-        cluster = eventually(lambda: cluster_description(log), interval=0.2)
+        log = self.spawn(f"{command} {shlex.join(self.flags)}", json_file or "regency.log")
+        cluster = eventually(lambda: cluster_description(log), COMMAND_SECONDS_MAX, interval=0.2)
         master = cluster["masters"][0]
         port_base = int(master["http"].rpartition(":")[2])
         self.ports |= {PORT_BASE + offset: port_base + offset for offset in range(256)}

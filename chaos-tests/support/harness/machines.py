@@ -7,16 +7,17 @@ with the masters, Traefik, Prometheus and a fourth discovery.
 import json
 import os
 import re
-import signal
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-import prometheus
-from cluster import CHECKOUT, MASTERS, Cluster, Word
-from traefik import default_certificate
-from wait import eventually
+from harness import CHECKOUT, prometheus
+from harness.cluster import Word
+from harness.tls_cluster import TlsCluster, example_hosts, tls_flags
+from harness.traefik import default_certificate
+from harness.wait import eventually
 
+MASTERS = (1, 2, 3)
 AGENTS = ("a1", "a2", "a3")
 MACHINES = ("edge", *AGENTS)
 ADDRESSES = {f"m{node}": f"192.0.2.1{node}" for node in MASTERS} | {it: f"192.0.2.2{it[1]}" for it in AGENTS}
@@ -24,58 +25,38 @@ ADDRESSES = {f"m{node}": f"192.0.2.1{node}" for node in MASTERS} | {it: f"192.0.
 GATEWAY = "198.18.0.1"
 VIP_RANGE = "10.200.0.0/16"
 TRAEFIK_PORT = 8000
+AUTHENTICATION = ("--authenticate-http-readonly", "--authenticate-http-readwrite")
 
 
-def tls_flags(name: str) -> list[str]:
-    return [f"--tls-cert={name}.pem", f"--tls-key={name}.key", "--tls-ca=pki/ca.pem"]
-
-
-class Machines(Cluster):
+class Machines(TlsCluster):
     running_agents: tuple[str, ...] = AGENTS
-    agent_flags: tuple[str, ...] = ()
     has_docker = True
     has_vips = True
 
     def __init__(self, program: Path, directory: Path, stack: ExitStack) -> None:
-        # Only methods that are replaced here use the folder of tools.
-        super().__init__(program, directory, directory, stack)
+        super().__init__("discovery", program, directory, stack, example_hosts(ADDRESSES))
+        self.docker = directory / "docker"
+        self.environment["DOCKER_HOST"] = f"unix://{self.docker}/docker.sock"
+        (directory / "bin/docker").symlink_to(self.docker / "docker")
         self.certificate_flag = default_certificate(program, directory)
 
     def start(self) -> None:
-        self.prepare_machine()
+        self.enter_namespace()
+        self.mount_settings("resolv.conf", "nameserver 127.0.0.1\n")
+        # PostgreSQL does not run as root.
+        self.directory.chmod(0o755)
         self.connect_agents()
-        self.regency("tls", "ca", "--cluster", "discovery", "--dir", self.pki)
-        for client in ("admin", "edge"):
-            self.regency("tls", "cert", "--dir", self.pki, "--client", client)
+        self.certify_client("edge")
         self.install("client-edge", "edge")
-        for name in ADDRESSES:
-            self.certify(name)
-        for node in MASTERS:
-            self.start_master(node)
+        self.start_masters()
         for name in MACHINES:
             self.start_discovery(name)
         if self.has_docker:
             self.start_docker()
         for name in self.running_agents:
-            self.stack.callback(self.stop_tasks, name)
             self.start_agent(name)
         eventually(self.is_healthy, 60)
         self.start_traefik()
-
-    def prepare_machine(self) -> None:
-        assert not self.run("ip", "link", "show", "up"), "not in a new namespace; use `run`"
-        self.run("ip", "link", "set", "lo", "up")
-        hosts = "127.0.0.1 localhost\n" + "".join(f"{ip} {name}.example\n" for name, ip in ADDRESSES.items())
-        for name, text in {"hosts": hosts, "resolv.conf": "nameserver 127.0.0.1\n"}.items():
-            (self.directory / name).write_text(text)
-            self.run("mount", "--bind", name, f"/etc/{name}")
-        # PostgreSQL does not run as root, and leaves shared memory behind when it is killed.
-        self.directory.chmod(0o755)
-        self.run("mount", "-t", "tmpfs", "shm", "/dev/shm")
-        programs = self.directory / "bin"
-        programs.mkdir()
-        (programs / "regency").symlink_to(self.program)
-        (programs / "docker").symlink_to(self.docker / "docker")
 
     def connect_agents(self) -> None:
         # Without a hardware address of its own, a bridge changes it as ports are added.
@@ -92,50 +73,20 @@ class Machines(Cluster):
             self.run_on(name, "ip", "address", "add", f"{ADDRESSES[name]}/24", "dev", "eth0")
             self.run_on(name, "ip", "link", "set", "eth0", "up")
 
-    def enter(self, machine: str) -> list[str]:
-        return [] if machine == "edge" else ["nsenter", f"--net={self.directory / machine}.net"]
+    def launcher(self, name: str) -> list[Word]:
+        return ["nsenter", f"--net={self.directory / name}.net"] if name in AGENTS else []
 
     def run_on(self, machine: str, *words: Word) -> str:
-        return self.run(*self.enter(machine), *words)
+        return self.run(*self.launcher(machine), *words)
 
-    def certify(self, name: str, *flags: str) -> None:
-        kind = "agent" if name in AGENTS else "master"
-        identity = name.removeprefix("m")
-        hosts = [f"--host={name}.example", f"--host={ADDRESSES[name]}"]
-        self.regency("tls", "cert", "--dir", self.pki, f"--{kind}", identity, *hosts, *flags)
-        self.install(f"{kind}-{identity}", name)
+    def master_flags(self, node: int) -> list[str]:
+        return [*super().master_flags(node), *AUTHENTICATION, "--authenticate-http-frameworks"]
 
-    def listener(self, name: str) -> list[str]:
-        return [
-            f"--ip={ADDRESSES[name]}",
-            "--authenticate-http-readonly",
-            "--authenticate-http-readwrite",
-            *tls_flags(name),
-        ]
-
-    def start_master(self, node: int) -> None:
-        peers = ",".join(f"{it}=m{it}.example:5060:5050:5061" for it in MASTERS)
-        flags = [
-            f"--id={node}",
-            "--bootstrap",
-            f"--data-dir=m{node}",
-            f"--peers={peers}",
-            "--authenticate-http-frameworks",
-        ]
-        self.spawn(f"m{node}", "regency", "master", *flags, *self.listener(f"m{node}"))
-
-    def start_agent(self, name: str) -> None:
-        flags = [
-            "--master=" + ",".join(f"m{node}.example" for node in MASTERS),
-            f"--hostname={name}.example",
-            f"--work-dir={self.directory / name}",
-            "--resources=cpus:4;mem:4096;disk:1024;ports:[31000-32000]",
-            "--isolation=process",
-            *self.agent_flags,
-        ]
+    def agent_flags(self, name: str) -> list[str]:
+        flags = [*AUTHENTICATION, "--resources=cpus:4;mem:4096;disk:1024;ports:[31000-32000]"]
         if name == "a2" and self.has_docker:
             flags += ["--containerizers=docker,mesos", f"--docker-socket={self.docker}/docker.sock"]
-        self.spawn(name, *self.enter(name), "regency", "agent", *flags, *self.listener(name))
+        return [*super().agent_flags(name), *flags]
 
     def start_docker(self) -> None:
         self.run_on("a2", CHECKOUT / ".ci/docker", self.docker, f"--dns={GATEWAY}")
@@ -149,7 +100,7 @@ class Machines(Cluster):
             *([f"--vip-range={VIP_RANGE}"] if self.has_vips else []),
             *tls_flags(machine),
         ]
-        self.spawn(f"discovery-{machine}", *self.enter(machine), "regency", "discovery", *flags)
+        self.spawn(f"discovery-{machine}", *self.launcher(machine), "regency", "discovery", *flags)
 
     def start_traefik(self) -> None:
         flags = [
@@ -186,12 +137,6 @@ class Machines(Cluster):
             f"--web.listen-address={prometheus.ADDRESS}",
         ]
         self.spawn("prometheus", "prometheus", *flags)
-
-    def stop(self, name: str, cause: signal.Signals) -> None:
-        process = self.processes[name]
-        assert process.poll() is None, f"{name} has ended by itself"
-        process.send_signal(cause)
-        process.wait(60)
 
     def health(self, machine: str) -> dict[str, Any]:
         return json.loads(self.run_on(machine, "curl", "-sS", "127.0.0.1:8123/health"))

@@ -1,22 +1,17 @@
 """A Prometheus with the configuration and the rules in grafana/, and the times of `drill --speed 10`."""
 
-import json
 import re
 import shutil
 import time
-from typing import Any
-from urllib.parse import urlencode
-from urllib.request import ProxyHandler, build_opener
 
-from cluster import ADDRESSES, CHECKOUT, Cluster
-from wait import eventually
+from harness import CHECKOUT
+from harness.prometheus import ADDRESS, Labels, get, query
+from harness.wait import eventually
+from problem_cluster import ADDRESSES, ProblemCluster
 
 # Any faster, and the page about a lost failure tolerance would silence tickets that a one-way link must not raise.
 SPEED = 10
-ADDRESS = "127.0.0.1:9090"
 RUNBOOKS = "https://git.example/regency/deploy/runbooks"
-
-Labels = dict[str, str]
 
 
 def shorten(text: str) -> str:
@@ -31,7 +26,7 @@ def shorten(text: str) -> str:
     return re.sub(r"(\[)(\d+)([smh])(?=\])", lambda it: seconds(it, 30), text)
 
 
-def start(cluster: Cluster) -> None:
+def start(cluster: ProblemCluster) -> None:
     directory = cluster.directory / "prometheus"
     directory.mkdir()
     for name in ("prometheus.yml.example", "alerts.yml"):
@@ -46,23 +41,6 @@ def start(cluster: Cluster) -> None:
 def scrapes_all() -> None:
     targets = [(it["scrapeUrl"], it["health"], it["lastError"]) for it in get("targets")["activeTargets"]]
     assert len(query("up == 1")) == len(ADDRESSES), f"not all are scraped: {targets}"
-
-
-def get(path: str, **parameters: str) -> dict[str, Any]:
-    url = f"http://{ADDRESS}/api/v1/{path}?{urlencode(parameters)}"
-    with build_opener(ProxyHandler({})).open(url, timeout=30) as answer:
-        data: dict[str, Any] = json.load(answer)["data"]
-        return data
-
-
-def query(expression: str) -> list[Labels]:
-    return [it["metric"] for it in get("query", query=expression)["result"]]
-
-
-def alerts(name: str, labels: Labels) -> list[dict[str, Any]]:
-    """Those that are pending or firing."""
-    wanted = labels | {"alertname": name}
-    return [it for it in get("alerts")["alerts"] if wanted.items() <= it["labels"].items()]
 
 
 def fired_since(began: float) -> list[Labels]:
