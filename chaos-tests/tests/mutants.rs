@@ -36,7 +36,8 @@ fn the_copy_loses_what_the_tree_no_longer_has() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let tree = folder.path().join("tree");
     let copy = folder.path().join("copy");
-    fs::create_dir_all(tree.join("chaos-tests/simulations/mutants/changes")).expect("it is writable");
+    fs::create_dir_all(tree.join("chaos-tests/simulations/mutants/changes"))
+        .expect("it is writable");
     let files = ["chaos-tests/moved/mod.rs", "removed.rs", "target/built"];
     for file in files.map(|it| copy.join(it)) {
         fs::create_dir_all(file.parent().expect("it has one")).expect("it is writable");

@@ -97,7 +97,9 @@ fn run(plan: Plan) -> ExitCode {
 
 fn try_mutants(plan: Plan, only: &str, traced: bool) -> ExitCode {
     if !IN_THE_PRODUCT {
-        println!("this program has no defects; chaos-tests/simulations/mutants/run builds one that has");
+        println!(
+            "this program has no defects; chaos-tests/simulations/mutants/run builds one that has"
+        );
         return ExitCode::FAILURE;
     }
     let all = [Suite::Model, Suite::JobModel, Suite::ModelItself]

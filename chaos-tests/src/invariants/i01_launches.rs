@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use regency_agent_core::LaunchId;
 use regency_state::State;
 use regency_state::model::StatusReason;
-use regency_testkit::agent::{AgentHarness, ProcessPhase};
-use regency_testkit::rules;
+use regency_state_testkit::agent::{AgentHarness, ProcessPhase};
+use regency_state_testkit::rules;
 use regency_types::{FrameworkId, Generation, TaskId, TaskKey, TaskState};
 
 use super::{CheckResult, Entry, Violation, broken};

@@ -1,7 +1,7 @@
 //! Model check of invariant I2: an offer is used at most once, and one that ended never comes back.
 
 use regency_state::Command;
-use regency_testkit::rules;
+use regency_state_testkit::rules;
 
 use super::{CheckResult, Entry, Violation, broken};
 

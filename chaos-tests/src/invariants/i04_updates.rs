@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use regency_agent_core::message::Report;
 use regency_agent_core::{LaunchId, Record};
 use regency_state::{Command, State};
-use regency_testkit::agent::AgentHarness;
-use regency_testkit::rules;
+use regency_state_testkit::agent::AgentHarness;
+use regency_state_testkit::rules;
 use regency_types::AgentId;
 
 use super::{CheckResult, Entry, Violation, broken};

@@ -1,6 +1,6 @@
 //! Model check of invariant I5: a task's state changes only along legal transitions, and a terminal state is final.
 
-use regency_testkit::rules;
+use regency_state_testkit::rules;
 
 use super::{CheckResult, Entry, broken};
 

@@ -1,6 +1,6 @@
 //! Model check of invariant I6: ids are stable and never reused.
 
-use regency_testkit::rules;
+use regency_state_testkit::rules;
 
 use super::{CheckResult, Entry, broken};
 

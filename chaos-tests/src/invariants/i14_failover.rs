@@ -2,7 +2,7 @@
 //! or the time. The settings of roles change only by a command for that.
 
 use regency_state::{Command, State};
-use regency_testkit::rules;
+use regency_state_testkit::rules;
 
 use super::{CheckResult, Entry, Violation, broken};
 

@@ -1,7 +1,7 @@
 //! Model check of invariant I15: a framework is removed only by its own failover timeout, in cluster time, by its own
 //! entry.
 
-use regency_testkit::rules;
+use regency_state_testkit::rules;
 
 use super::{CheckResult, Entry, broken};
 

@@ -2,7 +2,7 @@
 //!
 //! The model test ([`crate::model`]) feeds them every committed entry with the state before and after it, the messages
 //! of leaders to agents and frameworks, and the final state after recovery. Checks that need only entries are in
-//! [`regency_testkit::rules`], which the replay test of the state uses as well. I16 is checked in the model's `heal`;
+//! [`regency_state_testkit::rules`], which the replay test of the state uses as well. I16 is checked in the model's `heal`;
 //! I10, I11 and I17 need processes.
 
 pub mod filters;
@@ -26,8 +26,8 @@ use regency_agent_core::message::Report;
 use regency_resources::Resources;
 use regency_state::model::StatusReason;
 use regency_state::{Command, State};
-use regency_testkit::agent::AgentHarness;
-use regency_testkit::rules::Step;
+use regency_state_testkit::agent::AgentHarness;
+use regency_state_testkit::rules::Step;
 use regency_types::{
     AgentId, ClusterTime, FrameworkId, Generation, OfferId, TaskId, TaskKey, Term, UpdateUuid,
 };
@@ -84,7 +84,8 @@ impl Invariants {
     pub fn entry(&mut self, entry: &Entry<'_>) -> CheckResult {
         i07_terms::check(entry)?;
         i03_resources::check(entry)?;
-        regency_testkit::rules::refused_changes_nothing(&entry.step).map_err(broken("refusal"))?;
+        regency_state_testkit::rules::refused_changes_nothing(&entry.step)
+            .map_err(broken("refusal"))?;
         i14_failover::check(entry)?;
         i05_states::check(entry)?;
         self.updates.follow(entry)?;

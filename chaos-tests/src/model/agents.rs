@@ -4,7 +4,7 @@ use bytes::Bytes;
 use regency_agent_core::{Action, AgentMessage, Exit, Input, LaunchId, StopReason, StreamNo};
 use regency_leader_core::session::AttachRequest;
 use regency_state::model::{Agent, AgentPhase, AgentSpec};
-use regency_testkit::agent::{AgentHarness, ProcessPhase};
+use regency_state_testkit::agent::{AgentHarness, ProcessPhase};
 use regency_types::{AgentEpoch, TaskState, Term};
 
 use super::connection::Connection;

@@ -4,7 +4,7 @@
 //! delivered and acknowledged, and free resources are offered again.
 
 use regency_agent_core::Exit;
-use regency_testkit::agent::ProcessPhase;
+use regency_state_testkit::agent::ProcessPhase;
 use regency_types::{OfferId, TaskState};
 
 use super::World;

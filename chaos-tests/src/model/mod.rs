@@ -5,7 +5,7 @@
 //! [`regency_agent_core`]. Modelled: the log of the masters ([`log`]: it loses, delays and
 //! reorders proposals, and leaders die or are deposed between any two steps), the leader's runtime
 //! ([`leader`]), the network, the agents' driver and processes
-//! ([`regency_testkit::agent`]), and the frameworks ([`framework`]), which play by the rules of Mesos.
+//! ([`regency_state_testkit::agent`]), and the frameworks ([`framework`]), which play by the rules of Mesos.
 //!
 //! A history is a list of [`Op`]s drawn from a seed. Running it is deterministic, also when steps are
 //! left out, which is how a failing one is shrunk. After the last step faults end and everything must

@@ -8,8 +8,8 @@ use regency_services::engine::{Engine, RoundInputs};
 use regency_services::request::{Context, Request, UpdateMode};
 use regency_services::{AcceptedRoles, AppChange, Catalog, PathId, Unrestricted};
 use regency_state::{Command, TeardownFramework, WriteDocuments};
+use regency_state_testkit::agent::ProcessPhase;
 use regency_testkit::Rng;
-use regency_testkit::agent::ProcessPhase;
 use regency_types::{AgentId, TaskKey, TaskState, Term, WallTime};
 use regency_workload::framework;
 

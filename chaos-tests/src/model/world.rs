@@ -7,8 +7,8 @@ use regency_leader_core::session;
 use regency_mutants::{Mutant, on};
 use regency_resources::{Milli, Resources};
 use regency_state::{BeginTerm, Command, Effect, MasterInfo, Proposal, State, Verdict};
+use regency_state_testkit::agent::Crash;
 use regency_testkit::Rng;
-use regency_testkit::agent::Crash;
 use regency_types::{AgentEpoch, ClusterId, DurationMs, Incarnation, NodeId, Term, WallTime};
 
 use super::agents::SimAgent;
@@ -239,7 +239,7 @@ impl World {
         );
         self.count_entry_coverage(entry, &before, &applied);
         let step = Entry {
-            step: regency_testkit::rules::Step {
+            step: regency_state_testkit::rules::Step {
                 before: &before,
                 proposal: &entry.proposal,
                 applied: &applied,

@@ -74,7 +74,8 @@ async fn a_cluster_continues_from_the_directories_of_each_release() {
 }
 
 fn unpack(release: &str, dir: &Path) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("support/fixtures/{release}.tar.zst"));
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("support/fixtures/{release}.tar.zst"));
     let tar = zstd::Decoder::new(File::open(path).expect("the archive")).expect("a decoder");
     tar::Archive::new(tar)
         .unpack(dir)

@@ -17,7 +17,10 @@ use crate::stored_directories::unpack;
 const LOGS: [(&str, &str); 3] = [
     ("tests/fixtures/log-level-2.tar.zst", "log"),
     ("tests/fixtures/log-level-3.tar.zst", "log"),
-    ("../chaos-tests/support/fixtures/0.3.0.tar.zst", "master/log"),
+    (
+        "../chaos-tests/support/fixtures/0.3.0.tar.zst",
+        "master/log",
+    ),
 ];
 
 #[test]

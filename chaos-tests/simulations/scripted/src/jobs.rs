@@ -12,7 +12,7 @@ use regency_jobs::view::View;
 use regency_jobs::{Catalog, Limits, RunKey};
 use regency_state::model::Task;
 use regency_state::{ChangeCluster, Command, ExpireFilters, State, TakeInventory, WriteDocuments};
-use regency_testkit::inventory_task;
+use regency_state_testkit::inventory_task;
 use regency_types::{ClusterId, DurationMs, FrameworkId, StreamId, TaskState, WallTime};
 use regency_wire::v1::TaskStatus;
 use regency_workload::framework::JOBS;

@@ -8,7 +8,8 @@ use regency_mutants::{IN_THE_PRODUCT, Mutant, Suite};
 use crate::world::{Options, WorldKind};
 use crate::{Flags, run_seeds};
 
-const NO_DEFECTS: &str = "this program has no defects; chaos-tests/simulations/mutants/run builds one that has";
+const NO_DEFECTS: &str =
+    "this program has no defects; chaos-tests/simulations/mutants/run builds one that has";
 
 /// The mutant with this name.
 pub(crate) fn named(name: &str) -> Result<Mutant, String> {

@@ -8,7 +8,7 @@ use regency_agent_core::{Exit, LaunchId};
 use regency_api::jobs::{Run, RunState};
 use regency_jobs::RunKey;
 use regency_state::State;
-use regency_testkit::agent::{AgentHarness, ProcessPhase};
+use regency_state_testkit::agent::{AgentHarness, ProcessPhase};
 use regency_types::TaskState;
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::task_status::Reason;

@@ -14,8 +14,8 @@ use regency_jobs::request::{Context, Request};
 use regency_scripted::job_engine::{Principal, commands_for, context, inputs, job_id, view};
 use regency_state::model::AgentPhase;
 use regency_state::{Command, MarkAgentGone, TeardownFramework, WriteDocuments};
+use regency_state_testkit::agent::ProcessPhase;
 use regency_testkit::Rng;
-use regency_testkit::agent::ProcessPhase;
 use regency_types::{AgentId, ClusterTime, Term, WallTime};
 use regency_workload::framework::JOBS;
 

@@ -6,7 +6,8 @@ use regency_allocator::{ClusterView, Cycle, OfferPlan, Options, allocate};
 use regency_leader_core::allocation;
 use regency_leader_core::view_tracker::ViewTracker;
 use regency_state::State;
-use regency_testkit::{Rng, Workload};
+use regency_state_testkit::Workload;
+use regency_testkit::Rng;
 use regency_types::AgentId;
 
 const N_HISTORIES: u64 = 150;

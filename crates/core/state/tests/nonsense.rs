@@ -2,8 +2,9 @@
 //! can still be stored.
 
 use regency_state::State;
+use regency_state_testkit::Workload;
 use regency_stored::{decode_state, encode_state};
-use regency_testkit::{Rng, Workload};
+use regency_testkit::Rng;
 
 const N_HISTORIES: u64 = 300;
 const N_ENTRIES: usize = 150;

@@ -6,8 +6,9 @@ use regency_resources::{Quantities, role};
 use regency_state::State;
 use regency_state::model::AgentPhase;
 use regency_state::model::DrainProgress;
+use regency_state_testkit::Workload;
 use regency_stats::{AgentState, ClusterStats};
-use regency_testkit::{Rng, Workload};
+use regency_testkit::Rng;
 use regency_types::TaskState;
 
 const N_HISTORIES: u64 = 24;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use regency_agent_core::{Command, Exit, LaunchId, Reason, Record, Update};
-use regency_testkit::agent::{AgentHarness, ProcessPhase};
+use regency_state_testkit::agent::{AgentHarness, ProcessPhase};
 use regency_types::TaskState;
 
 use super::{MasterRecord, World};

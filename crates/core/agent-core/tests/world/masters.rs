@@ -11,7 +11,7 @@ use regency_types::{
     DurationMs, FrameworkId, Generation, NodeId, TaskId, TaskKey, TaskState, Term, UpdateUuid,
 };
 
-use regency_testkit::agent::ProcessPhase;
+use regency_state_testkit::agent::ProcessPhase;
 
 use super::{CLUSTER, Op, World};
 

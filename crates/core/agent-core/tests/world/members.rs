@@ -1,7 +1,7 @@
 //! Tasks with init steps and sidecars in the agent simulation, and the invariants of their order.
 
 use regency_agent_core::{Command, Exit, Input, LaunchId, MemberSpec, Record, TaskPhase};
-use regency_testkit::agent::ProcessPhase;
+use regency_state_testkit::agent::ProcessPhase;
 use regency_types::TaskState;
 
 use super::World;

@@ -13,7 +13,7 @@ use regency_agent_core::{
     Action, CheckResult, CheckStatus, Command, Exit, Input, InstanceId, LaunchId, MasterMessage,
     StreamNo, Update,
 };
-use regency_testkit::agent::{self, AgentHarness, ProcessPhase};
+use regency_state_testkit::agent::{self, AgentHarness, ProcessPhase};
 use regency_types::{ClusterId, DurationMs, FrameworkId, TaskState, Term, UpdateUuid};
 
 const CLUSTER: ClusterId = ClusterId(7);

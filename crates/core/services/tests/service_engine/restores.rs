@@ -2,7 +2,7 @@
 
 use regency_services::restore::{held_apps, release_writes, released_apps, review_writes};
 use regency_state::model::RestoreKind;
-use regency_testkit::inventory_task;
+use regency_state_testkit::inventory_task;
 use regency_workload::{Denial, Rights, RunAs, restore};
 
 use super::volumes::{database, problem_kinds, volumes};

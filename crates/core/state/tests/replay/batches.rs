@@ -1,7 +1,7 @@
 //! Tests of two shortcuts of the leader on random histories: batches, and REVIVE calls without an entry.
 
 use regency_state::{Batch, BatchedCommand, Command, Outcome, Proposal, ReviveOffers, State};
-use regency_testkit::Workload;
+use regency_state_testkit::Workload;
 
 const N_HISTORIES: u64 = 40;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use regency_state::{Command, Effect, LaunchSpec, Operation, Refusal, State};
-use regency_testkit::Workload;
+use regency_state_testkit::Workload;
 use regency_types::{TaskKey, TaskState};
 
 const N_HISTORIES: u64 = 200;
@@ -125,7 +125,7 @@ fn histories_meet_every_command_refusal_effect_and_state() {
     // All but Batch, which `batches` makes of the others.
     assert_eq!(
         met.accepted.len(),
-        regency_testkit::arbitrary::N_COMMANDS - 1
+        regency_state_testkit::arbitrary::N_COMMANDS - 1
     );
     // All but Internal, which no history may meet, and DocumentLimit, which takes more than these write.
     assert_eq!(met.refused.len(), 30, "{:?}", met.refused);

@@ -7,10 +7,11 @@ mod coverage;
 mod maintenance;
 
 use regency_state::{ApplyResult, Proposal, State};
+use regency_state_testkit::Workload;
+use regency_state_testkit::rules::{self, Step};
 use regency_stored::{RunningDigest, decode_proposal, decode_state, encode_proposal, encode_state};
+use regency_testkit::Rng;
 use regency_testkit::prerequisites::setting;
-use regency_testkit::rules::{self, Step};
-use regency_testkit::{Rng, Workload};
 use regency_types::TaskState;
 
 /// Histories in one run of the test, which take some seconds in an unoptimized build;

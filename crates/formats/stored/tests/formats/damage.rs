@@ -2,11 +2,12 @@
 //! no input panics.
 
 use regency_state::{Command, ExpireFilters, Proposal, State};
+use regency_state_testkit::arbitrary;
 use regency_stored::{
     COMMAND_VERSION, STATE_READER_VERSION, StoredError, decode_proposal, decode_state,
     encode_proposal, encode_state,
 };
-use regency_testkit::{Rng, arbitrary};
+use regency_testkit::Rng;
 use regency_types::{ClusterTime, WallTime};
 
 fn proposal(command: Command) -> Proposal {

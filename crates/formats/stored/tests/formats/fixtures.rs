@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use regency_state::State;
+use regency_state_testkit::arbitrary;
 use regency_stored::{COMMAND_VERSION, STATE_VERSION, decode_proposal, decode_state};
-use regency_testkit::arbitrary;
 
 use crate::samples;
 

@@ -2,10 +2,11 @@
 //! encoded size.
 
 use regency_state::{Proposal, State};
+use regency_state_testkit::arbitrary;
 use regency_stored::{
     RunningDigest, decode_proposal, decode_state, encode_proposal, encode_state, state_digest,
 };
-use regency_testkit::{Rng, arbitrary};
+use regency_testkit::Rng;
 use regency_types::{ClusterTime, WallTime};
 
 #[test]

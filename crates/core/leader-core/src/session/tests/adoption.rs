@@ -5,8 +5,9 @@ use regency_state::{
     AdoptAgent, ChangeCluster, ExecutorSpec, ExpireFramework, FEATURE_LEVEL_ORPHANS, InventoryTask,
     LastStatus, RecoveredFramework, SubscribeFramework,
 };
+use regency_state_testkit::{Workload, inventory_task};
+use regency_testkit::Rng;
 use regency_testkit::prerequisites::setting;
-use regency_testkit::{Rng, Workload, inventory_task};
 use regency_types::StreamId;
 
 use super::*;

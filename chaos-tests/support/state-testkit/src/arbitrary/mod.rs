@@ -15,7 +15,7 @@ use regency_types::{
     TaskId, TaskKey, TaskState, UpdateUuid, WallTime,
 };
 
-use crate::Rng;
+use regency_testkit::Rng;
 
 pub use command::{N_COMMANDS, command, kind_index, resource_operation};
 pub use record::{parts, quota, verdict};

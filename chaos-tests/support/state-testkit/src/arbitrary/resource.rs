@@ -6,7 +6,7 @@ use regency_resources::{
 };
 
 use super::text;
-use crate::Rng;
+use regency_testkit::Rng;
 
 /// Some resources, with and without metadata, often several of one name.
 pub fn resources(rng: &mut Rng) -> Resources {

@@ -7,7 +7,7 @@ use regency_types::OfferId;
 
 use super::record::quota;
 use super::{agent_id, duration, framework_id, resources, text, time};
-use crate::Rng;
+use regency_testkit::Rng;
 
 fn milli(rng: &mut Rng) -> Milli {
     Milli(rng.any_size().cast_signed())

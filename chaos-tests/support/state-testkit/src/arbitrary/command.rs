@@ -29,7 +29,7 @@ use super::{
     agent_id, bytes, duration, framework_id, generation, operation_key, resources, task_id,
     task_key, task_state, text, time, uuid,
 };
-use crate::Rng;
+use regency_testkit::Rng;
 
 /// The number of kinds of command.
 pub const N_COMMANDS: usize = 59;

@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 use regency_state::{ApplyResult, Command, Proposal, State};
 use regency_types::{ClusterTime, DurationMs, Generation, StreamId, TaskKey, UpdateUuid, WallTime};
 
-use crate::Rng;
 use agents::WorkloadAgent;
+use regency_testkit::Rng;
 use schedulers::WorkloadScheduler;
 
 /// Longest pause between two entries.

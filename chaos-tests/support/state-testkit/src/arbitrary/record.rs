@@ -28,7 +28,7 @@ use super::{
     agent_id, bytes, duration, framework_id, generation, operation_key, resources, task_id,
     task_key, task_state, text, time, uuid, wall,
 };
-use crate::Rng;
+use regency_testkit::Rng;
 
 /// The parts of some state, each kind in the order of its ids.
 pub fn parts(rng: &mut Rng) -> Parts {

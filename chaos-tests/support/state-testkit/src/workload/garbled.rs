@@ -5,7 +5,8 @@ use regency_state::{Command, LaunchSpec, Operation, Proposal, State, TaskReport}
 use regency_types::{ClusterTime, DurationMs, FrameworkId, Generation, OfferId};
 
 use super::Workload;
-use crate::{Rng, arbitrary};
+use crate::arbitrary;
+use regency_testkit::Rng;
 
 impl Workload {
     /// Like [`Workload::next`], with a defect in the command.

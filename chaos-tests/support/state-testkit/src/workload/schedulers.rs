@@ -16,7 +16,7 @@ use regency_types::{
 };
 
 use super::Workload;
-use crate::Rng;
+use regency_testkit::Rng;
 
 const ROLES: [&str; 3] = ["*", "eng", "eng/web"];
 /// Few, so that ids are used again.
