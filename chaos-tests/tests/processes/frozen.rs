@@ -1,11 +1,13 @@
 //! Tests of failover from a frozen leader, whose connections stay open but silent, and of the loss of two of five
 //! masters.
 
+use std::time::Instant;
+
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::TaskState;
-use regency_testkit::wait::until;
+use regency_testkit::wait::{PATIENCE, until};
 
 #[tokio::test]
 async fn a_frozen_leader_is_replaced_and_does_no_harm_when_it_resumes() {
@@ -87,7 +89,9 @@ async fn an_agent_leaves_a_frozen_leader_at_the_hint_of_another_master() {
             .count()
     };
     // On a busy machine, an election can take longer than the agent's ping timeout.
-    for _ in 0..3 {
+    let deadline = Instant::now() + PATIENCE;
+    while count("another master names") == 0 {
+        assert!(Instant::now() < deadline, "the agent got no hint");
         let old = cluster.agreed_leader().await.node_id;
         cluster.freeze(Member::Master(old));
         until("the agent is attached to another master", || async {
@@ -100,11 +104,7 @@ async fn an_agent_leaves_a_frozen_leader_at_the_hint_of_another_master() {
         })
         .await;
         cluster.thaw(Member::Master(old));
-        if count("another master names") > 0 {
-            return;
-        }
     }
-    panic!("the agent got no hint");
 }
 
 #[tokio::test]

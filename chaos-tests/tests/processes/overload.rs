@@ -1,13 +1,13 @@
 //! Tests of overloaded masters: delays lose nothing, mark no agent unreachable, and close no stream.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::Http;
 use regency_client::v1::TaskState;
-use regency_testkit::wait::{PATIENCE, eventually, until};
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 async fn status(address: &str) -> Option<Value> {
@@ -68,22 +68,38 @@ async fn masters_that_all_stall_hold_no_election_and_stretch_their_timing() {
     let address = cluster.info(Member::Master(leader.node_id)).http.clone();
     let masters = [1, 2, 3].map(Member::Master);
 
-    for _ in 0..3 {
+    // Three stalls within ten seconds stretch it, which a busy machine may take several tries to fit in.
+    let deadline = Instant::now() + PATIENCE;
+    let mut n_stalls = 0;
+    let timing = loop {
         masters.iter().for_each(|master| cluster.freeze(*master));
         // Twice as long as a follower waits for its leader.
         tokio::time::sleep(Duration::from_millis(1200)).await;
         masters.iter().for_each(|master| cluster.thaw(*master));
-        cluster.agreed_leader().await;
-    }
-
-    assert_eq!(cluster.agreed_leader().await.term, leader.term);
-    eventually(async || {
+        assert_eq!(cluster.agreed_leader().await.term, leader.term);
+        await_end_of_stall(&address).await;
+        n_stalls += 1;
         let timing = status(&address).await.expect("a status")["timing"].clone();
-        assert!(
-            timing["election_timeout_max_ms"].as_u64() > Some(300),
-            "{timing}"
-        );
-        assert!(timing["stretched_by"].is_string(), "{timing}");
-    })
-    .await;
+        if n_stalls >= 3 && timing["election_timeout_max_ms"].as_u64() > Some(300) {
+            break timing;
+        }
+        assert!(Instant::now() < deadline, "{n_stalls} stalls: {timing}");
+    };
+    assert!(timing["stretched_by"].is_string(), "{timing}");
+    assert_eq!(cluster.agreed_leader().await.term, leader.term);
+}
+
+/// Waits until the leader has noticed a response of the majority. Stalls with none between them are one long gap, which
+/// stretches nothing.
+async fn await_end_of_stall(leader: &str) {
+    // It notices the response to one heartbeat when it sends the next.
+    for _ in 0..2 {
+        let since = Instant::now();
+        until("a response to a newer heartbeat", || async {
+            let elapsed = since.elapsed();
+            let age_ms = status(leader).await?["last_quorum_ack_ms"].as_u64()?;
+            (Duration::from_millis(age_ms) < elapsed).then_some(())
+        })
+        .await;
+    }
 }
