@@ -25,7 +25,7 @@ pub(crate) struct Flags {
     #[arg(value_name = "APP|TASK")]
     name: Option<String>,
 
-    /// Include tasks that have ended. `--json` without a name or `--framework` always has them.
+    /// Include tasks that have ended. `--json` without a name always has them.
     #[arg(short, long)]
     all: bool,
 
@@ -38,11 +38,10 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
-    /// Whether tasks that have ended are listed. Unfiltered JSON is the whole response to GET_TASKS, from which scripts
-    /// read `completed_tasks`.
+    /// Whether tasks that have ended are listed. Scripts read `completed_tasks` from the JSON of all tasks, and of a
+    /// framework's.
     fn includes_ended(&self) -> bool {
-        let has_filter = self.name.is_some() || self.framework.is_some();
-        self.all || (self.common.json && !has_filter)
+        self.all || (self.common.json && self.name.is_none())
     }
 }
 
@@ -179,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_without_a_filter_has_the_tasks_that_ended() {
+    fn json_without_a_name_has_the_tasks_that_ended() {
         use clap::Parser as _;
 
         #[derive(clap::Parser)]
@@ -190,7 +189,7 @@ mod tests {
         for (line, expected) in [
             ("ps --json", true),
             ("ps --json web", false),
-            ("ps --json --framework marathon", false),
+            ("ps --json --framework marathon", true),
             ("ps --json --all web", true),
             ("ps", false),
         ] {
