@@ -14,11 +14,15 @@ use regency_stored::{DIGEST_VERSION, RunningDigest, decode_proposal};
 use crate::stored_directories::unpack;
 
 /// Each archive, and the directory of its log.
-const LOGS: [(&str, &str); 3] = [
+const LOGS: [(&str, &str); 4] = [
     ("tests/fixtures/log-level-2.tar.zst", "log"),
     ("tests/fixtures/log-level-3.tar.zst", "log"),
     (
         "../chaos-tests/support/fixtures/0.3.0.tar.zst",
+        "master/log",
+    ),
+    (
+        "../chaos-tests/support/fixtures/0.4.0.tar.zst",
         "master/log",
     ),
 ];
