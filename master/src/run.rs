@@ -10,6 +10,7 @@ mod ports;
 use std::sync::Arc;
 
 use anyhow::{Context, anyhow};
+use futures::future::LocalBoxFuture;
 use regency_http::Http;
 use regency_raft_store::{Config, Consensus, Exclusion, Limits, ListenPorts, LogConfig};
 use regency_rpc::{AgentPort, Listener};
@@ -49,7 +50,12 @@ const RAFT_THREADS: usize = 1;
 /// # Errors
 /// When a flag is invalid, a port is in use, the data directory belongs to another master, or replication stopped
 /// because of a failure.
-pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
+pub fn run(flags: MasterFlags) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    // Unboxed, it would be compiled again in each program that polls it.
+    Box::pin(run_master(flags))
+}
+
+async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
     let recorder = regency_telemetry::install_metrics()?;
     metrics::register_all();
     ::metrics::gauge!(metrics::STREAM_LIMIT_BYTES).set(flags.max_stream_buffer_bytes as f64);

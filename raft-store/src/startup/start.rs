@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures::future::BoxFuture;
 use regency_runtime::{Clock, IdGenerator, RandomIds};
 use tokio::sync::watch;
 
@@ -52,7 +53,7 @@ impl Consensus {
         let progress = StartProgress::new();
         if regency_runtime::simulated() {
             // The simulator has one thread, and detects stalls itself.
-            let inner = Self::set_up(config, clock, id_generator, progress).await?;
+            let inner = Self::boxed_set_up(config, clock, id_generator, progress).await?;
             return Ok(Self {
                 inner: Arc::new(inner),
             });
@@ -63,7 +64,7 @@ impl Consensus {
         let runtime = priority::runtime(config.threads, config.limits.raft_nice)
             .map_err(StartError::Threads)?;
         let result = runtime
-            .spawn(Self::set_up(config, clock, id_generator, progress))
+            .spawn(Self::boxed_set_up(config, clock, id_generator, progress))
             .await;
         drop(start_watchdog);
         match result {
@@ -82,6 +83,17 @@ impl Consensus {
                 Err(StartError::Core(error.to_string()))
             }
         }
+    }
+
+    /// The body of an `async fn` is compiled in each crate that polls it, with that crate's settings. This one holds all
+    /// of openraft's core, and the box has it compiled once, here.
+    fn boxed_set_up(
+        config: Config,
+        clock: Arc<dyn Clock>,
+        id_generator: Arc<dyn IdGenerator>,
+        progress: StartProgress,
+    ) -> BoxFuture<'static, Result<ConsensusInner, StartError>> {
+        Box::pin(Self::set_up(config, clock, id_generator, progress))
     }
 
     /// Carries out the startup sequence. Outside the simulator, this runs on the runtime that is dedicated to
