@@ -591,15 +591,3 @@ fn report(rng: &mut Rng) -> TaskReport {
         latest_state: task_state(rng),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_index_generates_its_kind() {
-        for place in 0..N_COMMANDS {
-            assert_eq!(kind_index(&command(&mut Rng::new(3), place)), place);
-        }
-    }
-}

@@ -19,6 +19,7 @@ fn every_command_comes_back_as_it_was() {
                 wall: WallTime(rng.any_size()),
                 command: arbitrary::command(&mut rng, place),
             };
+            assert_eq!(arbitrary::kind_index(&proposal.command), place);
             let bytes = encode_proposal(&proposal);
             let back = decode_proposal(&bytes);
             assert_eq!(back.as_ref(), Ok(&proposal), "place {place}, seed {seed}");
