@@ -17,15 +17,14 @@ use regency_local::{ClusterInfo, LocalProcess, MemberInfo};
 use regency_tls::issue::Authority;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::binary;
 use regency_testkit::wait::{PATIENCE, eventually_blocking, until, until_true};
 
-/// Ordinary clusters share this lock; one that needs all processors holds it alone.
-static TURN: RwLock<()> = RwLock::const_with_max_readers((), CLUSTERS_MAX);
-/// A machine with many processors has more test threads than there are blocks of ports.
-const CLUSTERS_MAX: u32 = 8;
+/// The machine, in shares that tests take for their clusters.
+static SHARES: Semaphore = Semaphore::const_new(N_SHARES as usize);
+const N_SHARES: u32 = 6;
 
 thread_local! {
     /// The turn of the test on this thread, while it has a cluster.
@@ -52,41 +51,40 @@ pub enum Member {
     Agent(u64),
 }
 
-/// Whether the clusters of other tests may run at the same time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LockMode {
-    Shared,
-    Exclusive,
+/// How much of the machine a test needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Demand {
+    Ordinary,
+    /// More than half, so that two such tests never run together. With all of it, the processors would idle while the
+    /// slowest of the other tests ends.
+    Heavy,
 }
 
-/// A test's hold on [`TURN`].
+/// A test's hold on [`SHARES`].
 #[derive(Debug)]
-enum Turn {
-    Shared {
-        _guard: RwLockReadGuard<'static, ()>,
-    },
-    Exclusive {
-        _guard: RwLockWriteGuard<'static, ()>,
-    },
+struct Turn {
+    demand: Demand,
+    _shares: SemaphorePermit<'static>,
 }
 
 impl Turn {
-    async fn acquire(mode: LockMode) -> Arc<Self> {
-        // A test's second cluster must not queue behind a writer that waits for its first.
+    async fn acquire(demand: Demand) -> Arc<Self> {
+        // A test's second cluster must not queue behind a test that waits for its first.
         if let Some(turn) = CURRENT_TURN.with_borrow(Weak::upgrade) {
             assert!(
-                mode == LockMode::Shared || matches!(*turn, Self::Exclusive { .. }),
-                "a test must start its exclusive cluster first"
+                demand <= turn.demand,
+                "a test must start its heavy cluster first"
             );
             return turn;
         }
-        let turn = Arc::new(match mode {
-            LockMode::Shared => Self::Shared {
-                _guard: TURN.read().await,
-            },
-            LockMode::Exclusive => Self::Exclusive {
-                _guard: TURN.write().await,
-            },
+        let n_shares = match demand {
+            Demand::Ordinary => 1,
+            Demand::Heavy => N_SHARES / 2 + 1,
+        };
+        let shares = SHARES.acquire_many(n_shares).await;
+        let turn = Arc::new(Self {
+            demand,
+            _shares: shares.expect("it is never closed"),
         });
         CURRENT_TURN.set(Arc::downgrade(&turn));
         turn
@@ -119,13 +117,13 @@ impl Cluster {
         Self::start_local(&[&MEMBERS_ONLY[..], flags].concat()).await
     }
 
-    /// Like [`Self::start`], but no other test of this process has a cluster at the same time. For tests that send as
+    /// Like [`Self::start`], but beside two ordinary tests at most, and no other heavy one. For tests that send as
     /// much traffic as their cluster takes, or whose subject is a short timeout.
     ///
     /// # Panics
     /// When it does not start, or the test already has an ordinary cluster.
-    pub async fn start_exclusive(flags: &[&str]) -> Self {
-        Self::start_local_exclusive(&[&MEMBERS_ONLY[..], flags].concat()).await
+    pub async fn start_heavy(flags: &[&str]) -> Self {
+        Self::start_local_heavy(&[&MEMBERS_ONLY[..], flags].concat()).await
     }
 
     /// Starts `regency local` with these flags, on free ports and with the timing of [`Self::start`].
@@ -136,12 +134,12 @@ impl Cluster {
         Self::start_program(binary::regency(), flags).await
     }
 
-    /// Like [`Self::start_local`], but alone, as [`Self::start_exclusive`] is.
+    /// Like [`Self::start_local`], but heavy, as [`Self::start_heavy`] is.
     ///
     /// # Panics
     /// When it does not start, or the test already has an ordinary cluster.
-    pub async fn start_local_exclusive(flags: &[&str]) -> Self {
-        Self::spawn(binary::regency(), flags, LockMode::Exclusive).await
+    pub async fn start_local_heavy(flags: &[&str]) -> Self {
+        Self::spawn(binary::regency(), flags, Demand::Heavy).await
     }
 
     /// Like [`Self::start_local`], from another program, such as an earlier release.
@@ -149,11 +147,11 @@ impl Cluster {
     /// # Panics
     /// When the cluster does not start.
     pub async fn start_program(program: &Path, flags: &[&str]) -> Self {
-        Self::spawn(program, flags, LockMode::Shared).await
+        Self::spawn(program, flags, Demand::Ordinary).await
     }
 
-    async fn spawn(program: &Path, flags: &[&str], mode: LockMode) -> Self {
-        let turn = Turn::acquire(mode).await;
+    async fn spawn(program: &Path, flags: &[&str], demand: Demand) -> Self {
+        let turn = Turn::acquire(demand).await;
         let tmp = tempfile::tempdir().expect("a directory");
         let mut command = LocalProcess::command(program);
         command.stderr(File::create(tmp.path().join(STDERR_FILE)).expect("a writable directory"));

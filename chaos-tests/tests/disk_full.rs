@@ -1,5 +1,5 @@
 //! Tests of real masters on disks that fill up. They mount file systems, so they need root and run only on request:
-//! `cargo test --workspace --test disk_full -- --ignored`.
+//! `cargo test --workspace --test end_to_end disk_full:: -- --ignored`.
 
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -1,7 +1,7 @@
 //! Test of the Debian package, installed in empty root directories: three masters and an agent run from the command
 //! lines of its systemd units.
 //!
-//! It needs `dpkg` and root, so it runs only on request: `cargo test --workspace --test package -- --ignored`.
+//! It needs `dpkg` and root, so it runs only on request: `cargo test --workspace --test end_to_end package:: -- --ignored`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

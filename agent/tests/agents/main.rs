@@ -10,6 +10,7 @@ mod disk_full;
 mod environment;
 mod executors;
 mod fetch;
+mod golden;
 mod gpus;
 mod limits;
 mod malformed;

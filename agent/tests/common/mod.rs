@@ -1,5 +1,4 @@
 //! Test support: a scripted master and a real agent with real processes, all on loopback.
-#![allow(dead_code, reason = "each test program uses a part of it")]
 
 pub(crate) mod agent;
 pub(crate) mod executor_client;

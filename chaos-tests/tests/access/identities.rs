@@ -6,7 +6,7 @@ use regency_testkit::wait::{PATIENCE, until_true};
 use regency_tls::Identity;
 use serde_json::json;
 
-use crate::fixture::{Fixture, JSON, certified, run};
+use crate::access::fixture::{Fixture, JSON, certified, run};
 
 #[tokio::test]
 async fn an_id_stays_with_the_principal_that_first_authenticated_for_it() {

@@ -14,8 +14,8 @@ use regency_testkit::wait::{PATIENCE, until, until_true};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::fixture::{Fixture, JSON};
-use crate::raw::{Subscription, framework_info};
+use crate::access::fixture::{Fixture, JSON};
+use crate::access::raw::{Subscription, framework_info};
 
 const ROUNDS: u64 = 16;
 /// Rounds of one framework.

@@ -13,7 +13,7 @@ use regency_testkit::wait::{PATIENCE, until};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::fixture::{Fixture, call, quota};
+use crate::access::fixture::{Fixture, call, quota};
 
 const N_AT_ONCE: usize = 50;
 const CAP: &str = "--data=1073741824";
@@ -91,8 +91,7 @@ async fn the_worst_bodies_are_refused_and_commits_go_on() {
     if !has_programs(&["prlimit"]) {
         return;
     }
-    let mut cluster =
-        Cluster::start_exclusive(&["--masters=1", "--agents=1", "--timing=wan"]).await;
+    let mut cluster = Cluster::start_heavy(&["--masters=1", "--agents=1", "--timing=wan"]).await;
     let master = Member::Master(1);
     let agent = Member::Agent(1);
     for member in [master, agent] {
@@ -227,7 +226,7 @@ async fn the_worst_bodies_are_refused_and_commits_go_on() {
 #[tokio::test]
 async fn a_large_body_is_not_read_for_a_principal_without_rights() {
     let world = Fixture::with_one_master().await;
-    let guest = Http::new(&crate::fixture::certified(
+    let guest = Http::new(&crate::access::fixture::certified(
         &world.cluster,
         &regency_tls::Identity::Client("guest".into()),
     ));

@@ -8,7 +8,7 @@ use regency_testkit::prerequisites::has_programs;
 use regency_testkit::wait::{until, until_true};
 use serde_json::json;
 
-use crate::raw::{Stream, Subscription, framework_info};
+use crate::access::raw::{Stream, Subscription, framework_info};
 
 #[tokio::test]
 async fn every_stream_arrives_through_nginx_as_it_is_sent() {

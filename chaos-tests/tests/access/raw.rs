@@ -10,7 +10,7 @@ use regency_wire::recordio::Decoder;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use crate::fixture::JSON;
+use crate::access::fixture::JSON;
 
 const SCHEDULER: &str = "/api/v1/scheduler";
 

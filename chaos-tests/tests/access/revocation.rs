@@ -7,8 +7,8 @@ use regency_testkit::wait::{eventually, until, until_true};
 use regency_tls::{Files, Identity, Mode, Tls};
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, get, read};
-use crate::raw::{Stream, Subscription, framework_info};
+use crate::access::fixture::{Fixture, get, read};
+use crate::access::raw::{Stream, Subscription, framework_info};
 
 impl Fixture {
     fn edit(&self, name: &str, change: impl FnOnce(&mut Value)) {

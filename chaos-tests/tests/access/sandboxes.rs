@@ -3,7 +3,7 @@
 use regency_chaos_tests::cluster::Member;
 use regency_testkit::wait::until;
 
-use crate::fixture::{Fixture, get, read};
+use crate::access::fixture::{Fixture, get, read};
 
 #[tokio::test]
 async fn a_forgotten_sandbox_is_found_and_read_with_the_rights_for_its_owner() {

@@ -4,7 +4,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_testkit::wait::until;
 use regency_tls::Identity;
 
-use crate::fixture::Fixture;
+use crate::access::fixture::Fixture;
 
 const APP: &str = "id: /shop/web\nrole: team\nuser: nobody\ncpus: 0.1\nmem: 32\ninstances: 2\ncmd: echo first; exec sleep 1000\n";
 

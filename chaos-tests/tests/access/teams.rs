@@ -9,7 +9,7 @@ use regency_testkit::wait::until;
 use regency_tls::Identity;
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, call, get, read, run};
+use crate::access::fixture::{Fixture, call, get, read, run};
 
 impl Fixture {
     /// The output of a command line that must succeed, or must fail.

@@ -5,7 +5,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_testkit::wait::until_true;
 use serde_json::json;
 
-use crate::raw::{Subscription, framework_info};
+use crate::access::raw::{Subscription, framework_info};
 
 const NAME: &str = "x\x1b[2J\u{9b}2J\u{202e}\nFORGED";
 

@@ -5,7 +5,7 @@ use regency_client::v1::TaskState;
 use regency_testkit::wait::{PATIENCE, until};
 use serde_json::json;
 
-use crate::fixture::{Fixture, call, get, quota, run};
+use crate::access::fixture::{Fixture, call, get, quota, run};
 
 /// A part of every name that `team` must not learn.
 const HIDDEN: &str = "payroll";

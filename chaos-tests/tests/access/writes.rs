@@ -6,7 +6,7 @@ use regency_client::v1::task_status::Reason;
 use regency_testkit::wait::{PATIENCE, eventually, until};
 use serde_json::{Value, json};
 
-use crate::fixture::{Fixture, JSON, body, call, quota, read, run, task};
+use crate::access::fixture::{Fixture, JSON, body, call, quota, read, run, task};
 
 /// Every write of the operator API, in an order in which each succeeds.
 fn writes(state: &Value) -> Vec<(&'static str, Value)> {

@@ -27,7 +27,7 @@ impl Fixture {
         // No spurious election must happen on a busy machine.
         let size = ["--agents", "1", "--masters", n_masters, "--timing", "wan"];
         // Tasks fill the memory and the processors of the machine.
-        let cluster = Cluster::start_exclusive(&[&size, flags].concat()).await;
+        let cluster = Cluster::start_heavy(&[&size, flags].concat()).await;
         Self {
             scheduler: Scheduler::start("containers", &cluster.masters()).await,
             ledger: Ledger::new(dir.path()),

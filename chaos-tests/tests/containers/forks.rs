@@ -3,7 +3,7 @@
 use regency_client::v1::TaskState;
 use regency_testkit::wait::until_true;
 
-use crate::fixture::Fixture;
+use crate::containers::fixture::Fixture;
 
 /// The process limit of a task.
 const MOST: usize = 200;

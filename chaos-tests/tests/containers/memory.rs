@@ -7,7 +7,7 @@ use regency_chaos_tests::cluster::Member;
 use regency_client::v1::TaskState;
 use regency_client::v1::task_status::Reason;
 
-use crate::fixture::Fixture;
+use crate::containers::fixture::Fixture;
 
 /// The memory that the task requests, in megabytes. Ledger tasks have 32 by default.
 const REQUESTED_MB: f64 = 64.0;

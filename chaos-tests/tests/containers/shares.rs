@@ -7,7 +7,7 @@ use regency_client::{Http, scalar};
 use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
-use crate::fixture::Fixture;
+use crate::containers::fixture::Fixture;
 
 /// One busy loop per processor, started by a trigger file.
 const BUSY: &str = "until [ -e \"$DIR/go\" ]; do sleep 0.05; done

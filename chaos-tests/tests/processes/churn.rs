@@ -16,7 +16,7 @@ const N_MASTERS: u16 = 10;
 #[allow(clippy::print_stderr, reason = "the figures are part of what it shows")]
 async fn one_three_five_three_masters_all_replaced_under_writes_lose_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut cluster = Cluster::start_exclusive(&["--masters", "1", "--agents", "0"]).await;
+    let mut cluster = Cluster::start_heavy(&["--masters", "1", "--agents", "0"]).await;
     let all = MasterSlots::beside(&cluster);
     let addresses: Vec<String> = (1..=N_MASTERS).map(|id| all.http(id)).collect();
     let operator = Operator::for_masters(addresses.clone());

@@ -80,7 +80,7 @@ async fn a_frozen_leader_is_replaced_and_does_no_harm_when_it_resumes() {
 
 #[tokio::test]
 async fn an_agent_leaves_a_frozen_leader_at_the_hint_of_another_master() {
-    let mut cluster = Cluster::start_exclusive(&["--agents", "1", "--timing=lan"]).await;
+    let mut cluster = Cluster::start_heavy(&["--agents", "1", "--timing=lan"]).await;
     let log = cluster.info(Member::Agent(1)).log.clone();
     let count = |text: &str| {
         std::fs::read_to_string(&log)

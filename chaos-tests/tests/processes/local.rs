@@ -74,7 +74,7 @@ async fn masters_agents_and_their_tasks_end_when_regency_local_is_killed() {
 #[tokio::test]
 async fn leaders_are_killed_and_nothing_is_lost() {
     let flags = ["--timing=lan", "--kill-leader-every", "4s", "--for", "14s"];
-    let mut cluster = Cluster::start_local_exclusive(&flags).await;
+    let mut cluster = Cluster::start_local_heavy(&flags).await;
     let status = cluster.ended().await;
     let summary = read_summary(&cluster).await;
     assert!(status.success(), "{status}: {summary:#}");
@@ -99,7 +99,7 @@ async fn leaders_are_killed_and_nothing_is_lost() {
 #[tokio::test]
 async fn a_frozen_leader_is_replaced_and_thawed_also_when_the_run_ends() {
     let flags = ["--timing=lan", "--freeze-leader-every", "1s"];
-    let mut cluster = Cluster::start_local_exclusive(&flags).await;
+    let mut cluster = Cluster::start_local_heavy(&flags).await;
     let count = |cluster: &Cluster, name: &str| {
         let events = cluster.events().into_iter();
         events.filter(|event| event["event"] == name).count()

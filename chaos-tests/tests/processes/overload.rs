@@ -23,7 +23,7 @@ async fn a_leader_in_doubt_holds_its_answers_and_keeps_its_streams() {
     let ledger = Ledger::new(dir.path());
     // In doubt after 3.2 s, for 6 s. It must begin within two ping intervals (4 s): an agent leaves a leader whose
     // ping shows an older response of a majority (`PROOF_INTERVALS_MAX`).
-    let mut cluster = Cluster::start_exclusive(&["--agents=1", "--election-timeout-max=3s"]).await;
+    let mut cluster = Cluster::start_heavy(&["--agents=1", "--election-timeout-max=3s"]).await;
     let mut scheduler = Scheduler::start("held", &cluster.masters()).await;
     let offer = scheduler.take_offer().await;
     let leader = cluster.agreed_leader().await;
@@ -63,7 +63,7 @@ async fn a_leader_in_doubt_holds_its_answers_and_keeps_its_streams() {
 #[tokio::test]
 async fn masters_that_all_stall_hold_no_election_and_stretch_their_timing() {
     // The times of `wan` are the ceiling, and cannot be stretched.
-    let mut cluster = Cluster::start_exclusive(&["--agents=1", "--timing=lan"]).await;
+    let mut cluster = Cluster::start_heavy(&["--agents=1", "--timing=lan"]).await;
     let leader = cluster.agreed_leader().await;
     let address = cluster.info(Member::Master(leader.node_id)).http.clone();
     let masters = [1, 2, 3].map(Member::Master);

@@ -20,7 +20,7 @@ async fn stall(threads: &str, part: &str) {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
     // The election must come before the abort.
-    let mut cluster = Cluster::start_exclusive(&["--agents", "1", "--timing=lan", ABORT]).await;
+    let mut cluster = Cluster::start_heavy(&["--agents", "1", "--timing=lan", ABORT]).await;
     let mut scheduler = Scheduler::start("stalled", &cluster.masters()).await;
     let declined_offer = scheduler.take_offer().await.id;
     let old = cluster.agreed_leader().await;

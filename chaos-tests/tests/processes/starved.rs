@@ -38,7 +38,7 @@ impl Drop for Hogs {
 #[allow(clippy::print_stderr, reason = "the figure is what it is run for")]
 async fn a_starved_leader_is_not_replaced() {
     let seconds = std::env::var("STARVED_SECS").map_or(60, |text| text.parse().expect("seconds"));
-    let cluster = Cluster::start_exclusive(&["--timing=lan"]).await;
+    let cluster = Cluster::start_heavy(&["--timing=lan"]).await;
     let before = cluster.agreed_leader().await;
     let hogs = Hogs::start();
     let begun = Instant::now();

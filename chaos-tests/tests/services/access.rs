@@ -6,7 +6,7 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
-use crate::client::{Client, app};
+use crate::services::client::{Client, app};
 
 fn write_acls(path: &Path, user_of_team: &str) {
     let list = |key: &str, of_team: &str| {

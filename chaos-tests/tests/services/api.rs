@@ -5,7 +5,7 @@ use regency_chaos_tests::docker::{Engine, IMAGE};
 use regency_testkit::wait::{eventually, until_true};
 use serde_json::{Value, json};
 
-use crate::client::{Client, app};
+use crate::services::client::{Client, app};
 
 async fn one_master(flags: &[&str]) -> (Cluster, Client) {
     let cluster =

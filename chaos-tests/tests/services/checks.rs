@@ -4,7 +4,7 @@ use regency_chaos_tests::cluster::Cluster;
 use regency_testkit::loopback::unique_address;
 use serde_json::json;
 
-use crate::client::{Client, app};
+use crate::services::client::{Client, app};
 
 /// Answers with a redirect to a closed port, and only to requests that name the agent.
 const SERVER: &str = r#"exec python3 -S -c '

@@ -6,7 +6,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_testkit::wait::{eventually, until_true};
 use serde_json::json;
 
-use crate::client::{Client, app};
+use crate::services::client::{Client, app};
 
 async fn one_master() -> Cluster {
     Cluster::start(&["--masters=1", "--timing=wan", "--agents=1"]).await

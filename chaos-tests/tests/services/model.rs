@@ -14,6 +14,7 @@ fn seeds(n_seeds: u64) -> Range<u64> {
 }
 
 #[test]
+#[ignore = "a campaign of .ci/run"]
 fn histories_of_failures_keep_the_capacity_rule_and_forget_no_app() {
     let seeds = seeds(200);
     let n_seeds = seeds.end - seeds.start;
@@ -34,6 +35,7 @@ fn histories_of_failures_keep_the_capacity_rule_and_forget_no_app() {
 }
 
 #[test]
+#[ignore = "a campaign of .ci/run"]
 fn jobs_start_nothing_twice_and_all_runs_end() {
     let seeds = seeds(120);
     let mut tried = JobCoverage::new();

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use regency_tls::Identity;
 use regency_tls::issue::Validity;
 
-use crate::common::{DAY, authority, expired, fails, issue, succeeds};
+use crate::tls::common::{DAY, authority, expired, fails, issue, succeeds};
 
 const MASTER: &str =
     "regency master --id 1 --ip 127.0.0.1 --peers 1=127.0.0.1:5060:5050:5061 --data-dir data";

@@ -7,7 +7,7 @@ use regency_client::{Event, Framework};
 use regency_testkit::wait::PATIENCE;
 use serde_json::Value;
 
-use crate::common::{SMALL, authority, fails, succeeds};
+use crate::tls::common::{SMALL, authority, fails, succeeds};
 
 /// One command for each way in which commands reach masters.
 const COMMANDS: [&str; 11] = [
@@ -35,8 +35,7 @@ print(urllib.request.urlopen(sys.argv[1], context=context).status, end="")'"#;
 #[tokio::test]
 async fn leaders_are_killed_and_nothing_is_lost() {
     let mut cluster =
-        Cluster::start_local_exclusive(&["--tls", "--kill-leader-every", "5s", "--for", "30s"])
-            .await;
+        Cluster::start_local_heavy(&["--tls", "--kill-leader-every", "5s", "--for", "30s"]).await;
     let status = cluster.ended().await;
     let events = cluster.events();
     let summary = events.last().expect("events");

@@ -8,7 +8,7 @@ use regency_testkit::wait::{eventually, until, until_true};
 use regency_tls::issue::Validity;
 use regency_tls::{Identity, Mode, TlsFlags};
 
-use crate::common::{expired, fails, identity, issue, shell, until_all, until_metric, write};
+use crate::tls::common::{expired, fails, identity, issue, shell, until_all, until_metric, write};
 
 #[tokio::test]
 async fn expired_certificates_raise_an_alarm_and_the_quorum_remains() {

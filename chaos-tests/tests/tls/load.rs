@@ -13,7 +13,7 @@ use regency_chaos_tests::ledger::Ledger;
 use regency_testkit::wait::{until, until_true};
 use tempfile::TempDir;
 
-use crate::common::get;
+use crate::tls::common::get;
 
 /// The default of `--framework-grace`.
 const FRAMEWORK_GRACE_MS: u64 = 75_000;

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::common::{SMALL, admin, client, get, issue, until_metric};
+use crate::tls::common::{SMALL, admin, client, get, issue, until_metric};
 
 const MASTER: Member = Member::Master(1);
 

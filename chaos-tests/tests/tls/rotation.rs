@@ -10,8 +10,8 @@ use regency_testkit::wait::{PATIENCE, until_true};
 use regency_tls::issue::{Authority, Validity};
 use regency_tls::{Files, Identity, Status};
 
-use crate::common::{admin, authority, client, identity, issue, until_all, write};
-use crate::load::Load;
+use crate::tls::common::{admin, authority, client, identity, issue, until_all, write};
+use crate::tls::load::Load;
 
 /// Far less than the second for which some members have the new files and others the old.
 const BETWEEN_ROUNDS: Duration = Duration::from_millis(50);
@@ -60,7 +60,7 @@ fn renew_all(cluster: &Cluster, from: &Authority, days: u16) -> Option<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_certificates_and_then_the_cas_change_without_a_failed_call() {
     // An election on a busy machine would fail calls for another reason.
-    let mut cluster = Cluster::start_exclusive(&["--tls", "--timing=wan"]).await;
+    let mut cluster = Cluster::start_heavy(&["--tls", "--timing=wan"]).await;
     let old = cluster.authority();
     let new = authority(&cluster.dir().join("new"), "local");
     let [old_cas, new_cas] =

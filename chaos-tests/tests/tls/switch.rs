@@ -13,8 +13,8 @@ use regency_tls::issue::Validity;
 use regency_tls::{Files, Mode, Tls};
 use serde_json::json;
 
-use crate::common::{authority, fails, identity, issue, shell, until_all, write};
-use crate::load::Load;
+use crate::tls::common::{authority, fails, identity, issue, shell, until_all, write};
+use crate::tls::load::Load;
 
 const TASKS: [&str; 2] = ["command", "custom"];
 
@@ -120,7 +120,7 @@ async fn a_cluster_under_load_is_switched_without_losing_a_task_or_a_framework()
     let caller =
         |name| Http::new(&tls).with_credentials(&Credentials::basic(name, name).expect("a name"));
 
-    let mut cluster = Cluster::start_exclusive(&["--timing=wan"]).await;
+    let mut cluster = Cluster::start_heavy(&["--timing=wan"]).await;
     let masters = cluster.masters();
     let mut plain = Scheduler::with(framework(), &masters).await;
     let framework_id = plain.framework.id().expect("subscribed");

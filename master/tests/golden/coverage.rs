@@ -25,7 +25,7 @@ pub(crate) const FRAMEWORKS: Coverage = Coverage {
     equal: 95,
 };
 
-/// The coverage of the agent's `tests/golden.rs`.
+/// The coverage of the agent's `tests/agents/golden.rs`.
 pub(crate) const AGENTS: Coverage = Coverage {
     compared: 10,
     equal: 7,

@@ -15,7 +15,7 @@ const HEAD: &str = "\
 Requests captured from a real Apache Mesos 1.11 are replayed on every change, and the responses compared: status,
 headers that clients use, error texts, and every key of a body with its type. Additional keys do not count. This page
 lists all differences with their reasons. The tests (`master/tests/golden`, `master/src/api/golden.rs` and
-`agent/tests/golden.rs`) fail if a listed difference no longer exists, or if the number of equal responses changes.
+`agent/tests/agents/golden.rs`) fail if a listed difference no longer exists, or if the number of equal responses changes.
 
 Differences in behaviour that no single response shows, such as what survives a failover, are in
 [mesos-behaviour.md](mesos-behaviour.md).

@@ -14,8 +14,14 @@ use std::time::{Duration, Instant};
 
 /// The default deadline. It is long, because test machines are slow and only a failing test reaches it.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// Interval between polls.
+/// The shortest interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
+
+/// The pause before the next poll. It grows with the wait, because polls take the processors from what is awaited.
+fn pause(waited: Duration) -> Duration {
+    (waited / 5).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)
+}
 
 thread_local! {
     /// Whether a panic of this thread is an attempt that will be repeated, and so is not printed.
@@ -32,8 +38,8 @@ pub async fn eventually<T>(assertions: impl AsyncFnMut() -> T) -> T {
 
 /// Like [`eventually`], with another deadline.
 pub async fn eventually_within<T>(patience: Duration, mut assertions: impl AsyncFnMut() -> T) -> T {
-    let deadline = Instant::now() + patience;
-    while Instant::now() < deadline {
+    let began = Instant::now();
+    while began.elapsed() < patience {
         let mut block = pin!(assertions());
         let outcome = poll_fn(|context| match attempt(|| block.as_mut().poll(context)) {
             Some(poll) => poll.map(Some),
@@ -42,19 +48,19 @@ pub async fn eventually_within<T>(patience: Duration, mut assertions: impl Async
         if let Some(value) = outcome.await {
             return value;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        tokio::time::sleep(pause(began.elapsed())).await;
     }
     assertions().await
 }
 
 /// Like [`eventually`], for tests without a runtime.
 pub fn eventually_blocking<T>(mut assertions: impl FnMut() -> T) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
+    let began = Instant::now();
+    while began.elapsed() < PATIENCE {
         if let Some(value) = attempt(&mut assertions) {
             return value;
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(pause(began.elapsed()));
     }
     assertions()
 }
@@ -81,7 +87,7 @@ fn attempt<T>(block: impl FnOnce() -> T) -> Option<T> {
 /// # Panics
 /// When there is none within [`PATIENCE`]; `what` describes the awaited condition.
 pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, probe: impl FnMut() -> F) -> T {
-    let value = within(PATIENCE, POLL_INTERVAL, probe).await;
+    let value = poll(PATIENCE, pause, probe).await;
     value.unwrap_or_else(|| panic!("within {PATIENCE:?} never: {what}"))
 }
 
@@ -97,15 +103,23 @@ pub async fn until_true(what: &str, mut condition: impl FnMut() -> bool) {
 pub async fn within<T, F: Future<Output = Option<T>>>(
     patience: Duration,
     interval: Duration,
+    probe: impl FnMut() -> F,
+) -> Option<T> {
+    poll(patience, |_| interval, probe).await
+}
+
+async fn poll<T, F: Future<Output = Option<T>>>(
+    patience: Duration,
+    pause: impl Fn(Duration) -> Duration,
     mut probe: impl FnMut() -> F,
 ) -> Option<T> {
-    let deadline = Instant::now() + patience;
+    let began = Instant::now();
     loop {
         let value = probe().await;
-        if value.is_some() || Instant::now() >= deadline {
+        if value.is_some() || began.elapsed() >= patience {
             return value;
         }
-        tokio::time::sleep(interval).await;
+        tokio::time::sleep(pause(began.elapsed())).await;
     }
 }
 

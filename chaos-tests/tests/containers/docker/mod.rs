@@ -16,7 +16,7 @@ use regency_client::v1::{ContainerInfo, Offer, TaskInfo};
 use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
-use crate::fixture::Fixture;
+use crate::containers::fixture::Fixture;
 
 /// An agent with the Docker containerizer, and its engine.
 struct DockerFixture {

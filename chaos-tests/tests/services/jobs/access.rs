@@ -1,10 +1,10 @@
-//! Test of jobs under the ACLs of [`crate::access`].
+//! Test of jobs under the ACLs of [`crate::services::access`].
 
 use serde_json::json;
 
 use super::job;
-use crate::access::cluster_with_acls;
-use crate::client::Client;
+use crate::services::access::cluster_with_acls;
+use crate::services::client::Client;
 
 #[tokio::test]
 async fn no_principal_reads_changes_or_runs_more_than_the_acls_allow() {

@@ -5,7 +5,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_testkit::wait::eventually;
 use serde_json::json;
 
-use super::{job, one_exclusive_master, one_master};
+use super::{job, one_heavy_master, one_master};
 
 /// Runs `regency job`, checks its exit status, and returns all its output.
 async fn run(cluster: &Cluster, args: &[&str], status: i32) -> String {
@@ -33,7 +33,7 @@ pub(super) fn assert_contains(output: &str, parts: &[&str]) {
 
 #[tokio::test]
 async fn the_first_file_of_the_manual_runs() {
-    let (cluster, client) = one_exclusive_master(&[]).await;
+    let (cluster, client) = one_heavy_master(&[]).await;
     let manual = include_str!("../../../../docs/workloads/jobs.md");
     let (file, _) = manual
         .split_once("```yaml\n")

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::cli::assert_contains;
 use super::{job, one_master, regency};
-use crate::client::{Client, app};
+use crate::services::client::{Client, app};
 
 const GROUPS: &str = "/regency/agent-groups";
 const FAST_ROUNDS: &str = "--master-flag=--agent-group-interval=200ms";

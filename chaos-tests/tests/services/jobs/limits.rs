@@ -3,12 +3,12 @@
 use futures::StreamExt;
 use serde_json::{Value, json};
 
-use super::{job, one_exclusive_master, one_master};
-use crate::client::app;
+use super::{job, one_heavy_master, one_master};
+use crate::services::client::app;
 
 /// Fills the store with runs that fit nowhere, rolls a service back, and returns the number of runs.
 async fn roll_back_beside_a_full_store(flags: &[&str]) -> usize {
-    let (_cluster, client) = one_exclusive_master(flags).await;
+    let (_cluster, client) = one_heavy_master(flags).await;
     client
         .deploy("PUT /v2/apps/web", app(json!({"env": {"V": "1"}})))
         .await;

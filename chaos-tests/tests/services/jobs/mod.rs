@@ -12,7 +12,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
-use crate::client::Client;
+use crate::services::client::Client;
 
 const ONE_MASTER: &[&str] = &["--masters=1", "--timing=wan", "--agents=1"];
 
@@ -21,8 +21,8 @@ async fn one_master(flags: &[&str]) -> (Cluster, Client) {
 }
 
 /// For tests that load their master fully.
-async fn one_exclusive_master(flags: &[&str]) -> (Cluster, Client) {
-    with_client(Cluster::start_exclusive(&[ONE_MASTER, flags].concat()).await)
+async fn one_heavy_master(flags: &[&str]) -> (Cluster, Client) {
+    with_client(Cluster::start_heavy(&[ONE_MASTER, flags].concat()).await)
 }
 
 fn with_client(cluster: Cluster) -> (Cluster, Client) {
@@ -43,7 +43,7 @@ pub(crate) async fn regency(cluster: &Cluster, line: &str, status: i32) -> Strin
 
 /// A small job with these fields in its `run`.
 fn job(id: &str, run: Value) -> Value {
-    json!({"id": id, "run": crate::client::app(run)})
+    json!({"id": id, "run": crate::services::client::app(run)})
 }
 
 impl Client {

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::cli::assert_contains;
 use super::{job, one_master, regency};
-use crate::access::cluster_with_acls;
-use crate::client::Client;
+use crate::services::access::cluster_with_acls;
+use crate::services::client::Client;
 
 impl Client {
     /// Creates or changes a pool.
@@ -52,7 +52,7 @@ impl Client {
 fn bidders(pools: &[&str]) -> Value {
     let bidder = |id: &str, cpus: u32, bid: u32, priority: u32| {
         let run = json!({"cpus": cpus, "bid": bid, "priority": priority, "pools": pools, "timeoutSeconds": 3600});
-        json!({"id": id, "run": crate::client::app(run), "dependencies": ["gate"]})
+        json!({"id": id, "run": crate::services::client::app(run), "dependencies": ["gate"]})
     };
     json!([
         job("gate", json!({"cmd": "true"})),
@@ -248,7 +248,7 @@ async fn the_members_of_a_gang_get_their_variables_and_an_app_preempts_it_whole(
     }
     assert!(client.task_ports().await.contains(&port), "{port}");
     client
-        .ok("PUT /v2/apps/web", crate::client::app(json!({})))
+        .ok("PUT /v2/apps/web", crate::services::client::app(json!({})))
         .await;
     client
         .until_contains("/v2/apps/web", r#""tasksRunning":1"#)
@@ -355,7 +355,7 @@ async fn a_principal_runs_jobs_only_in_the_pools_that_the_acls_give_it_and_sees_
 async fn an_app_at_the_limit_of_its_pool_is_explained_and_listed_until_the_limit_is_raised() {
     let (cluster, client) = one_master(&[]).await;
     client.set_pool("web", json!({"limit": {"cpus": 1}})).await;
-    let app = crate::client::app(json!({"role": "web", "cpus": 1, "instances": 2}));
+    let app = crate::services::client::app(json!({"role": "web", "cpus": 1, "instances": 2}));
     client.ok("PUT /v2/apps/shop", app).await;
     eventually(async || {
         assert_contains(

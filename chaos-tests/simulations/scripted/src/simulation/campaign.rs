@@ -161,12 +161,10 @@ fn explain(profile: Profile, seed: u64, rule: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+mod campaigns {
     use regency_testkit::prerequisites::setting;
 
     use super::*;
-    use crate::simulation::definitions::{APP_POOL, AppName, AppSpec, Program};
-    use crate::simulation::step::{AppStep, ClusterStep, MachineStep};
 
     fn assert_holds(profile: Profile, n_histories: u64) {
         let from = setting::<u64>("REGENCY_MODEL_FROM", 0);
@@ -175,64 +173,83 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn all_rules_hold_in_histories_that_reach_every_situation() {
         assert_holds(Profile::Mixed, 600);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn no_restore_destroys_a_database_that_was_created_again() {
         assert_holds(Profile::Databases, 100);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn what_fits_runs_reasons_are_true_and_a_full_cluster_comes_to_rest() {
         assert_holds(Profile::Contention, 20);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn limits_hold_every_preemption_lets_its_run_start_and_preemption_comes_to_rest() {
         assert_holds(Profile::Preemption, 12);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn guarantees_are_met_within_the_minimum_run_time_and_the_grace() {
         assert_holds(Profile::Guarantees, 12);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn a_higher_bid_never_starts_later() {
         assert_holds(Profile::Bids, 12);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn every_bidder_runs_and_charges_balance_whatever_the_failovers_are() {
         assert_holds(Profile::Charges, 12);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn a_damaged_app_is_refused_or_can_be_stored_and_scheduled() {
         assert_holds(Profile::DamagedApps, 1500);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn steps_keep_their_conditions_and_broken_jobs_block_no_other() {
         assert_holds(Profile::Workflows, 100);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn instances_leave_the_list_before_their_signal_and_ports_keep_their_targets() {
         assert_holds(Profile::Discovery, 30);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn migrations_canaries_and_apps_on_every_agent_keep_all_rules() {
         assert_holds(Profile::Applications, 150);
     }
 
     #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn no_run_starts_in_two_clusters_and_each_ends_or_is_unknown() {
         assert_holds(Profile::Clusters, 40);
     }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::simulation::definitions::{APP_POOL, AppName, AppSpec, Program};
+    use crate::simulation::step::{AppStep, ClusterStep, MachineStep};
 
     #[test]
     fn a_home_that_moves_a_run_after_a_timeout_is_found() {

@@ -4,17 +4,15 @@
 //! JSON body with its type. Additional fields are allowed; each omitted one is in the list of differences, with its
 //! reason. The comparison is that of the master's `tests/golden`.
 
-mod common;
-
-#[path = "../../master/tests/golden/coverage.rs"]
+#[path = "../../../master/tests/golden/coverage.rs"]
 #[allow(dead_code, reason = "the other counts are for the tests of masters")]
 mod coverage;
-#[path = "../../master/tests/golden/differences.rs"]
+#[path = "../../../master/tests/golden/differences.rs"]
 #[allow(dead_code, reason = "the other lists are for the tests of masters")]
 mod differences;
-#[path = "../../master/tests/golden/judge.rs"]
+#[path = "../../../master/tests/golden/judge.rs"]
 mod judge;
-#[path = "../../master/tests/golden/shape.rs"]
+#[path = "../../../master/tests/golden/shape.rs"]
 #[allow(
     dead_code,
     reason = "shared with the tests of the masters, which use the rest"
@@ -23,9 +21,9 @@ mod shape;
 
 use std::path::Path;
 
-use common::agent::Agent;
-use common::master::{FRAMEWORK, Master};
-use common::operator::get;
+use crate::common::agent::Agent;
+use crate::common::master::{FRAMEWORK, Master};
+use crate::common::operator::get;
 use coverage::AGENTS;
 use differences::AGENT_DIFFERENCES;
 use judge::{Deviation, judge};

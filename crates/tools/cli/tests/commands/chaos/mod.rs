@@ -1,8 +1,6 @@
-//! Tests of `regency chaos` with real processes: mixed faults, deployments, replay, interruption, external clusters.
+//! Tests of `regency chaos` with real processes: replay, interruption, external clusters.
 
-#[path = "../common/program.rs"]
-mod program;
-mod within_masters;
+mod campaigns;
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -17,8 +15,7 @@ use regency_chaos::report::{Report, RunResult};
 use regency_chaos::scenario::Nemesis;
 use regency_testkit::wait::eventually_blocking;
 
-/// Long enough for all faults that the scenario `mixed` requires, with a margin.
-const MIXED_FOR: &str = "40s";
+use crate::program;
 
 /// Allows one cluster at a time, because test machines are small.
 static CLUSTER_LOCK: Mutex<()> = Mutex::new(());
@@ -45,68 +42,6 @@ fn text(bytes: &[u8]) -> String {
 fn read(path: &Path) -> Report {
     let json = std::fs::read_to_string(path).expect("a report");
     Report::parse(&json).expect("a report")
-}
-
-#[test]
-fn a_mixed_run_kills_real_processes_and_violates_no_invariant() {
-    let _turn = lock_cluster();
-    let dir = tempfile::tempdir().expect("a directory");
-    let json = dir.path().join("1.json");
-    let page = dir.path().join("1.html");
-    let args = [
-        "run",
-        "--scenario=mixed",
-        "--seed=5",
-        "--for",
-        MIXED_FOR,
-        "--json",
-        &json.to_string_lossy(),
-        "--report",
-        &page.to_string_lossy(),
-    ];
-    let output = chaos(&args);
-    let printed_text = format!("{}{}", text(&output.stdout), text(&output.stderr));
-    assert_eq!(output.status.code(), Some(0), "{printed_text}");
-    let report = read(&json);
-    assert_eq!(report.result, RunResult::Passed);
-    let kills: u64 = report
-        .strikes
-        .iter()
-        .filter(|strike| strike.evidence.contains("is gone"))
-        .map(|strike| strike.confirmed)
-        .sum();
-    assert!(kills >= 5, "{kills} processes were killed: {printed_text}");
-    for nemesis in report.scenario.demanded() {
-        assert!(report.coverage[&nemesis].struck > 0, "{}", nemesis.name());
-    }
-    assert!(report.verdicts.iter().all(|v| v.n_violations == 0));
-    let page = std::fs::read_to_string(&page).expect("a page");
-    assert!(page.contains("<svg") && page.contains("every tested invariant held"));
-}
-
-#[test]
-fn deployments_keep_their_rules_while_leaders_die() {
-    let _turn = lock_cluster();
-    let dir = tempfile::tempdir().expect("a directory");
-    let json = dir.path().join("report.json");
-    let output = chaos(&[
-        "run",
-        "--scenario=services",
-        "--seed=1",
-        "--for=5m",
-        "--kills=10",
-        "--json",
-        &json.to_string_lossy(),
-    ]);
-    let printed_text = format!("{}{}", text(&output.stdout), text(&output.stderr));
-    assert_eq!(output.status.code(), Some(0), "{printed_text}");
-    let verdicts = read(&json).verdicts;
-    for id in ["S1", "S2", "S3", "S4", "S5", "S6"] {
-        assert!(
-            verdicts.iter().any(|it| it.id == id && it.holds()),
-            "{id}: {printed_text}"
-        );
-    }
 }
 
 #[test]

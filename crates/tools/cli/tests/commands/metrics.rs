@@ -8,7 +8,7 @@ use regency_telemetry::catalogue::{Metric, table};
 const WRITE: &str = "REGENCY_WRITE_DOCS";
 
 const HEAD: &str = "\
-<!-- Generated: REGENCY_WRITE_DOCS=1 cargo test -p regency --test golden -->
+<!-- Generated: REGENCY_WRITE_DOCS=1 cargo test --workspace --test commands metrics -->
 # Metrics
 
 Masters, agents and `regency discovery` export these at `/metrics` on their HTTP ports, in the text format of Prometheus. Dashboards and alerts

@@ -1,8 +1,5 @@
 //! Tests of `--cluster`, and of logs and completion through it, against `regency local --clusters 2`.
 
-#[path = "common/program.rs"]
-mod program;
-
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -10,6 +7,8 @@ use std::process::{Command, Output, Stdio};
 use regency_local::LocalProcess;
 use regency_testkit::wait::eventually_blocking;
 use serde_json::{Value, json};
+
+use crate::program;
 
 const LISTS: [&str; 17] = [
     "agents group list",

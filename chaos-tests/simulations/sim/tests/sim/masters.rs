@@ -18,6 +18,7 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
+#[ignore = "a campaign of .ci/run"]
 fn masters_keep_every_rule_through_failures_and_heal() {
     let output = sim(&["--seeds", "8"]);
     assert!(output.status.success(), "{}", text(&output));
@@ -46,11 +47,13 @@ fn must_be_found(lies: &str) {
 }
 
 #[test]
+#[ignore = "a campaign of .ci/run"]
 fn a_log_that_is_not_synced_is_found() {
     must_be_found("entries");
 }
 
 #[test]
+#[ignore = "a campaign of .ci/run"]
 fn disks_that_make_nothing_durable_are_found() {
     must_be_found("everything");
 }

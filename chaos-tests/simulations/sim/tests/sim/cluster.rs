@@ -23,6 +23,7 @@ fn outcome(child: Child) -> Value {
 
 /// Runs one seed twice, and another one.
 #[test]
+#[ignore = "a campaign of .ci/run"]
 fn a_cluster_keeps_every_promise_and_the_same_seed_gives_the_same_trace() {
     let runs = ["1", "1", "2"].map(|seed| begin(&["--one", "--from", seed]));
     let [first, again, other] = runs.map(outcome);
@@ -40,6 +41,7 @@ fn a_cluster_keeps_every_promise_and_the_same_seed_gives_the_same_trace() {
 }
 
 #[test]
+#[ignore = "a campaign of .ci/run"]
 fn disks_that_make_nothing_durable_are_found() {
     let flags = [
         "--seeds",

@@ -1,6 +1,6 @@
 //! Upgrade tests: clusters that an earlier release created are upgraded to this build.
 //!
-//! `REGENCY_RELEASED=$(chaos-tests/support/released VERSION) cargo test --workspace --test released -- --ignored`
+//! `REGENCY_RELEASED=$(chaos-tests/support/released VERSION) cargo test --workspace --test end_to_end released:: -- --ignored`
 //! builds that release and runs them.
 
 mod mixed_masters;
