@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from gate import retry
-from gate.model import Kind, Result, Status, Step
+from gate.model import Kind, ProgramTimes, Result, Status, Step
 
 # A step that takes this much longer than its budget hangs, and is stopped.
 HANG_FACTOR = 3
@@ -24,6 +24,8 @@ HANG_MARGIN_S = 600
 STOP_GRACE_S = 30
 
 NOT_CHECKED = re.compile(r"\bNOT CHECKED\b.*")
+# Printed by .ci/timed.
+TIMES = re.compile(r"^TIMES (\S+) user ([\d.]+) system ([\d.]+) wall ([\d.]+)$", re.MULTILINE)
 # A panic with the line after it, which has its message, or another failed check.
 FAILURE = re.compile(r"panicked at .*\n.*|^.*(?:AssertionError|VIOLATED).*", re.MULTILINE)
 # The exception that ends a traceback of Python.
@@ -88,6 +90,10 @@ class Executor:
             started_s=started_s,
             wall_s=self.elapsed_s() - started_s,
             cpu_s=sum(attempt.cpu_s for attempt in attempts),
+            programs=tuple(
+                ProgramTimes(name, float(user) + float(system), float(wall))
+                for name, user, system, wall in TIMES.findall(attempts[-1].output)
+            ),
             not_checked=tuple(dict.fromkeys(not_checked)),
             retried=(retry_reason,) if retry_reason else (),
             failures=() if attempts[-1].passed else _failures(attempts[-1].output),

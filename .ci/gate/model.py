@@ -45,6 +45,15 @@ class Status(Enum):
 
 
 @dataclass(frozen=True)
+class ProgramTimes:
+    """The times of one test program within a step."""
+
+    name: str
+    cpu_s: float
+    wall_s: float
+
+
+@dataclass(frozen=True)
 class Result:
     """The outcome of a step."""
 
@@ -55,6 +64,7 @@ class Result:
     wall_s: float = 0
     cpu_s: float = 0
     """Of the processes that the step waited for."""
+    programs: tuple[ProgramTimes, ...] = ()
     not_checked: tuple[str, ...] = ()
     retried: tuple[str, ...] = ()
     failures: tuple[str, ...] = ()

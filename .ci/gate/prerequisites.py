@@ -29,7 +29,7 @@ def control_groups() -> tuple[str, ...]:
 def python_for_pymesos() -> tuple[str, ...]:
     finder = Path(__file__).parents[2] / "chaos-tests/clients/pymesos/python"
     found = subprocess.run([finder], capture_output=True, check=False).returncode == 0
-    return () if found else ("Python 3.6 to 3.10",)
+    return () if found else ("Python 3.9 or 3.10",)
 
 
 def installed_or(installer: tuple[str, ...], *names: str) -> tuple[str, ...]:

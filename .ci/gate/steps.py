@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import platform
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,12 +14,16 @@ CAPACITY = {
     # Cargo locks its build directory.
     "cargo": 1,
     # Clusters at the same time. More would starve each other on two processors.
-    "clusters": 4,
+    "clusters": 3,
+    # Tests that mount file systems, and start a Docker engine.
+    "root": 1,
     # apt and micromamba lock their caches.
     "package cache": 1,
 }
 CARGO = {"cargo": 1}
-SHIPPED = "target/shipped/debug/regency"
+PROGRAM = "target/debug/regency"
+TEST_PROGRAMS = "target/ci/programs"
+LINK_TEST_PROGRAMS = f"--message-format json-render-diagnostics | python3 -B .ci/gate/test_programs.py {TEST_PROGRAMS}"
 CACHE = "python3 -B .ci/gate/dependency_cache.py"
 # The test command of README.md.
 TESTS = "cargo test --workspace"
@@ -40,9 +45,7 @@ def environment(root: Path, seed: int) -> dict[str, str]:
         "CARGO_TARGET_DIR": str(root / "target"),
         "PROPTEST_RNG_SEED": str(seed),
         "REGENCY_SEED": str(seed),
-        # clippy-driver is a complete compiler, so the build of the tests lints too. `cargo clippy` would analyze all
-        # code, and all dependencies, once more.
-        "RUSTC_WORKSPACE_WRAPPER": "clippy-driver",
+        "RUSTC_WORKSPACE_WRAPPER": str(root / ".ci/compiler"),
     }
     # Settings of single tests, which would shorten or change them.
     inherited = {
@@ -52,7 +55,7 @@ def environment(root: Path, seed: int) -> dict[str, str]:
 
 
 def all_steps() -> list[Step]:
-    return [*_builds(), *_downloads(), *_rust_tests(), *_analysis(), *_black_box_tests()]
+    return [*_builds(), *_downloads(), *_ignored_tests(), *_black_box_tests(), *_rust_tests(), *_analysis()]
 
 
 def _builds() -> list[Step]:
@@ -60,25 +63,34 @@ def _builds() -> list[Step]:
         Step("format", "rustfmt", "cargo fmt --all --check", Kind.COMPUTE, 60),
         Step("restore-cache", "compiled dependencies of an earlier run", f"{CACHE} restore", Kind.COMPUTE, 60),
         Step(
-            "build-shipped",
-            "the program with the features that ship; clients and chaos runs test it",
-            # Alone, because `--workspace` would add the features of the simulator. Its own target directory keeps it
-            # from replacing the program that is built with the tests.
-            "RUSTC_WORKSPACE_WRAPPER= CARGO_BUILD_BUILD_DIR=$PWD/target CARGO_TARGET_DIR=$PWD/target/shipped "
-            "cargo build --locked -p regency --config .ci/shipped.toml",
+            "build-program",
+            "the program, and the tests that need root or take long",
+            "cargo test --workspace --locked --no-run --test commands --test end_to_end --test agents --test program "
+            + LINK_TEST_PROGRAMS,
             Kind.COMPUTE,
-            600,
+            900,
             after=("restore-cache",),
             resources=CARGO,
         ),
         Step(
             "build-tests",
-            "tests and benchmarks",
-            # Before the tests begin, whose syncs would wait for the copy.
-            "\n".join([*TEST_BUILDS, f"{CACHE} save"]),
+            "all other tests, and benchmarks",
+            "\n".join(f"{build} {LINK_TEST_PROGRAMS}" for build in TEST_BUILDS),
             Kind.COMPUTE,
-            1200,
-            after=("restore-cache",),
+            900,
+            after=("build-program",),
+            resources=CARGO,
+        ),
+        Step(
+            "check-shipped",
+            "the program compiles with the features that ship",
+            # Alone, because `--workspace` would add the features of the simulator. The cache is saved before the tests
+            # begin, whose syncs would wait for the copy.
+            "RUSTC_WORKSPACE_WRAPPER= cargo check --locked -p regency --message-format json "
+            f"| python3 -B .ci/gate/diagnostics.py\n{CACHE} save",
+            Kind.COMPUTE,
+            480,
+            after=("build-program",),
             resources=CARGO,
         ),
     ]
@@ -95,10 +107,11 @@ def _downloads() -> list[Step]:
     pymesos += "chaos-tests/support/environment chaos-tests/clients/credentials"
     terminal = "command -v tmux || { apt-get -q update && apt-get -qy install tmux; }\n"
     terminal += "chaos-tests/support/environment chaos-tests/clients/terminal"
+    linters = npm + has.installed_or(has.programs("micromamba"), "actionlint")
     prometheus = has.installed_or(apt, "prometheus", "promtool")
     browser = npm + has.installed_or(apt + has.root(), os.environ.get("CHROMIUM", "chromium"))
     return [
-        download("linters", "linters", ".ci/lint/run --install", npm),
+        download("linters", "linters", ".ci/lint/run --install", linters),
         download("cargo-deny", "cargo-deny", ".ci/tool cargo-deny", ()),
         download("prometheus", "Prometheus", ".ci/prometheus", prometheus),
         download("nginx", "nginx", ".ci/nginx", has.installed_or(apt, "nginx")),
@@ -112,7 +125,9 @@ def _downloads() -> list[Step]:
         download("spark", "PySpark", "chaos-tests/clients/spark/run --install", has.programs("javac")),
         download("clients", "Mesos clients from PyPI", pypi_clients, ()),
         download("pymesos", "pymesos", pymesos, has.python_for_pymesos()),
-        download("npm-client", "mesos-framework", "chaos-tests/support/environment chaos-tests/clients/mesos-framework", npm),
+        download(
+            "npm-client", "mesos-framework", "chaos-tests/support/environment chaos-tests/clients/mesos-framework", npm
+        ),
         download(
             "marathon",
             "Marathon's Python client and Traefik",
@@ -132,7 +147,9 @@ def _downloads() -> list[Step]:
             "chaos-tests/system/applications/run --install",
             has.programs("micromamba") + apt + has.installed_or(has.root(), "pg_ctlcluster"),
         ),
-        download("openapi", "schemathesis and a generator", "chaos-tests/support/environment chaos-tests/clients/openapi", ()),
+        download(
+            "openapi", "schemathesis and a generator", "chaos-tests/support/environment chaos-tests/clients/openapi", ()
+        ),
         download("terminal", "tmux", terminal, has.installed_or(apt + has.root(), "tmux")),
         download("browser", "Chromium and Playwright", "chaos-tests/system/browser/run --install", browser),
         download("docker", "a Docker engine", ".ci/docker --fetch", has.root() + apt + has.programs("ip")),
@@ -140,8 +157,8 @@ def _downloads() -> list[Step]:
 
 
 def _rust_tests() -> list[Step]:
-    built = ("build-tests", "build-shipped")
-    use_shipped = f"export REGENCY_BINARY=$PWD/{SHIPPED}\n"
+    # Tests call cargo for the program, which must not wait for a build.
+    built = ("build-tests", "check-shipped")
     # Without nginx and nftables their tests report that they were not checked.
     get_nginx = () if has.installed_or(has.programs("apt-get"), "nginx") else ("get-nginx",)
     get_nftables = () if has.installed_or(has.programs("apt-get") + has.root(), "nft") else ("get-nftables",)
@@ -149,27 +166,62 @@ def _rust_tests() -> list[Step]:
         "tests",
         f"`{TESTS}`, as in the README",
         "PATH=$PATH:$PWD/target/tools/nginx/usr/sbin\n"
+        f"export CARGO_TARGET_{platform.machine().upper()}_UNKNOWN_LINUX_GNU_RUNNER=$PWD/.ci/timed\n"
         f"{TESTS} 2>&1 | tee target/ci/test-output\n"
         "if grep '^error:' target/ci/test-output; then echo 'tests that pass must print no errors'; exit 1; fi",
         Kind.REALTIME,
-        1500,
-        # Tests call cargo for the program, which must not wait for another build.
+        900,
         after=(*built, *get_nginx, *get_nftables),
-        resources={"clusters": 1},
-    )
-    privileged = Step(
-        "root-tests",
-        "full disks, the Debian package, limits of containers, Docker",
-        f"{use_shipped}{TESTS} --locked --no-fail-fast --test '*' -- --ignored --test-threads 1 "
-        "--skip on_an_idle_machine --skip a_starved_leader --skip ten_thousand_runs --skip an_upgrade_destroys "
-        "--skip members_are_upgraded --skip upgraded_agents --skip directories_that_a_power_failure_left",
-        Kind.REALTIME,
-        360,
-        after=(*built, "get-docker"),
         resources={"clusters": 2},
-        missing=has.root() + has.control_groups() + has.programs("dpkg-deb", "objcopy", "readelf"),
     )
-    return [tests, privileged]
+    campaigns = [
+        Step(name, description, f"{TEST_PROGRAMS}/{program} --ignored", Kind.COMPUTE, 900, ("build-tests",))
+        for name, description, program in [
+            ("workloads", "each profile of the simulation of workloads", "regency_scripted"),
+            ("simulator", "masters and whole clusters in the simulator", "sim"),
+        ]
+    ]
+    return [tests, *campaigns]
+
+
+def _ignored_tests() -> list[Step]:
+    def ignored(program: str, package: str, filters: str = "") -> str:
+        """As cargo would start it, which is in the folder of its package."""
+        return f"REGENCY_BINARY=$PWD/{PROGRAM} env -C {package} $PWD/{TEST_PROGRAMS}/{program} --ignored {filters}"
+
+    def as_root(name: str, description: str, command: str) -> Step:
+        missing = has.root() + has.control_groups() + has.programs("dpkg-deb", "objcopy", "readelf")
+        after = ("build-program", "get-docker")
+        return Step(name, description, command, Kind.REALTIME, 360, after, {"clusters": 1, "root": 1}, missing)
+
+    # The skipped ones are parts of .ci/nightly.
+    nightly = "--skip on_an_idle_machine --skip a_starved_leader --skip ten_thousand_runs --skip released::"
+    engine_models = "services::model::"
+    return [
+        Step(
+            "engine-models",
+            "the model test with services and with jobs",
+            ignored("end_to_end", "chaos-tests", engine_models),
+            Kind.COMPUTE,
+            600,
+            after=("build-program",),
+        ),
+        as_root(
+            "root-tests",
+            "full disks, the Debian package, limits of containers, Docker",
+            ignored("end_to_end", "chaos-tests", f"--test-threads 1 {nightly} --skip {engine_models}"),
+        ),
+        as_root("root-agents", "agents on full disks, and Docker", ignored("agents", "agent", "--test-threads 1")),
+        Step(
+            "chaos-campaigns",
+            "mixed faults, deployments, crashes after a commit, clocks that jump",
+            ignored("commands", "crates/tools/cli"),
+            Kind.REALTIME,
+            240,
+            after=("build-program",),
+            resources={"clusters": 1},
+        ),
+    ]
 
 
 def _analysis() -> list[Step]:
@@ -240,13 +292,9 @@ def _analysis() -> list[Step]:
 
 def _black_box_tests() -> list[Step]:
     def test(name: str, description: str, command: str, budget_s: int, *after: str) -> Step:
-        return Step(name, description, command, Kind.REALTIME, budget_s, ("build-shipped", *after), {"clusters": 2})
+        return Step(name, description, command, Kind.REALTIME, budget_s, ("build-program", *after), {"clusters": 1})
 
-    def late(step: Step) -> Step:
-        """Runs beside the tests, which often leave the processors idle, instead of delaying the build of the tests."""
-        return replace(step, after=(*step.after, "build-tests"))
-
-    chaos = f'{SHIPPED} chaos run --seed "$REGENCY_SEED"'
+    chaos = f'{PROGRAM} chaos run --seed "$REGENCY_SEED"'
     power_loss = 'target/debug/power-loss --seed "$REGENCY_SEED"'
     fuse = has.root() + has.devices("/dev/fuse")
     return [
@@ -257,48 +305,41 @@ def _black_box_tests() -> list[Step]:
             test("chaos-disks", "disks are full, stalled or broken", f"{chaos} --scenario disks --for 1m", 150),
             missing=fuse,
         ),
-        late(
-            test(
-                "java",
-                "each task of the Java driver runs once",
-                f"crates/clients/java/test {SHIPPED}",
-                240,
-                "get-spark",
-            )
-        ),
-        late(
-            test(
-                "pymesos", "schedulers and executors", f"chaos-tests/clients/pymesos/run {SHIPPED}", 240, "get-pymesos"
-            )
-        ),
+        test("java", "each task of the Java driver runs once", f"crates/clients/java/test {PROGRAM}", 240, "get-spark"),
+        test("pymesos", "schedulers and executors", f"chaos-tests/clients/pymesos/run {PROGRAM}", 240, "get-pymesos"),
         *(
-            late(test(name, description, f"chaos-tests/clients/run {name} {SHIPPED}", 180, f"get-{name}"))
+            test(name, description, f"chaos-tests/clients/run {name} {PROGRAM}", 180, f"get-{name}")
             for name, description in [
                 ("terminal", "exec, plans, secrets and tokens"),
                 ("openapi", "a generated client, and schemathesis"),
             ]
         ),
-        test("discovery", "the example of its page", f"chaos-tests/system/discovery/run {SHIPPED}", 60, "get-discovery"),
-        late(test("applications", "the shop", f"chaos-tests/system/applications/run {SHIPPED}", 180, "get-applications")),
-        test("peers", "runs overflow to a peer cluster; access", f"chaos-tests/system/clusters/run {SHIPPED} short", 150),
+        test("interface", "scripts for the releases work", f"chaos-tests/system/interface/run {PROGRAM}", 120),
+        test(
+            "discovery", "the example of its page", f"chaos-tests/system/discovery/run {PROGRAM}", 60, "get-discovery"
+        ),
+        test("applications", "the shop", f"chaos-tests/system/applications/run {PROGRAM}", 180, "get-applications"),
+        test(
+            "peers", "runs overflow to a peer cluster; access", f"chaos-tests/system/clusters/run {PROGRAM} short", 150
+        ),
         test(
             "manual",
             "the examples of some pages; .ci/nightly has all",
-            f"chaos-tests/system/manual/run {SHIPPED} {' '.join(EXAMPLE_PAGES)}",
+            f"chaos-tests/system/manual/run {PROGRAM} {' '.join(EXAMPLE_PAGES)}",
             60,
         ),
-        test("browser", "the web pages in Chromium", f"chaos-tests/system/browser/run {SHIPPED}", 360, "get-browser"),
+        test("browser", "the web pages in Chromium", f"chaos-tests/system/browser/run {PROGRAM}", 360, "get-browser"),
         test(
             "marathon",
             "its client, Traefik, Prometheus",
-            f"chaos-tests/clients/marathon/run {SHIPPED}",
+            f"chaos-tests/clients/marathon/run {PROGRAM}",
             240,
             "get-marathon",
         ),
         test(
             "metronome",
             "its client; due times are those of cronsim",
-            f"chaos-tests/clients/run metronome {SHIPPED} target/debug/examples/due_times",
+            f"chaos-tests/clients/run metronome {PROGRAM} target/debug/examples/due_times",
             60,
             "build-tests",
             "get-metronome",
@@ -306,24 +347,25 @@ def _black_box_tests() -> list[Step]:
         test(
             "credentials",
             "answers are those of Mesos",
-            f"chaos-tests/clients/credentials/run {SHIPPED}",
+            f"chaos-tests/clients/credentials/run {PROGRAM}",
             60,
             "get-pymesos",
         ),
         test(
             "fairness",
             "offers under quotas are those of Mesos; .ci/nightly has all ten scenarios",
-            f"python3 -B chaos-tests/clients/fairness/compare.py {SHIPPED} --runs 4 --interval 0.4 --only 'one role of three'",
+            f"chaos-tests/support/python chaos-tests/clients/fairness/compare.py {PROGRAM} "
+            "--runs 4 --interval 0.4 --only 'one role of three'",
             120,
         ),
         *(
-            test(name, "this client finds the leader", f"chaos-tests/clients/run {name} {SHIPPED}", 60, "get-clients")
+            test(name, "this client finds the leader", f"chaos-tests/clients/run {name} {PROGRAM}", 60, "get-clients")
             for name in PYPI_CLIENTS
         ),
         test(
             "mesos-framework",
             "this client finds the leader",
-            f"chaos-tests/clients/run mesos-framework {SHIPPED}",
+            f"chaos-tests/clients/run mesos-framework {PROGRAM}",
             60,
             "get-npm-client",
         ),
@@ -335,7 +377,7 @@ def _black_box_tests() -> list[Step]:
             f"{power_loss} --model fuse --rounds 3 --tear 512",
             Kind.REALTIME,
             120,
-            after=("build-tests",),
+            after=("build-program",),
             resources={"clusters": 1},
             missing=fuse + has.devices("/dev/loop-control") + has.programs("mkfs.ext4"),
         ),

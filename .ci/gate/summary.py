@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from gate.model import Result, Status
 
 TOTAL_BUDGET_S = 40 * 60
+# Test programs that take less are only in the log.
+LISTED_PROGRAM_S = 2
 
 
 def is_green(results: Sequence[Result], strict: bool) -> bool:
@@ -21,6 +23,8 @@ def render(results: Sequence[Result], total_s: float, seed: int, strict: bool) -
     for result in sorted(results, key=lambda result: result.started_s):
         times = _times(result.cpu_s, result.wall_s, result.step.budget_s)
         lines.append(f"{result.step.name:20} {result.status.value:11} {result.started_s:6.0f} {times}")
+        slow = [program for program in result.programs if program.wall_s >= LISTED_PROGRAM_S]
+        lines += [f"  {program.name:37} {program.cpu_s:6.0f} {program.wall_s:6.0f}" for program in slow]
     lines.append(f"{'total':39} {_times(sum(result.cpu_s for result in results), total_s, TOTAL_BUDGET_S)}")
 
     for title, entries in (

@@ -115,6 +115,13 @@ class VerdictTest(unittest.TestCase):
         text = summary.render([Result(step("true"), Status.PASSED, wall_s=61)], 61, 7, strict=True)
         self.assertRegex(text, r"\na +passed .* over budget\n(?s:.*)=== GREEN")
 
+    def test_the_summary_has_the_times_of_slow_test_programs(self) -> None:
+        timed = Path(__file__).parents[2] / "timed"
+        result = self.executor.run(step(f"{timed} true; echo TIMES agent/agents user 3.0 system 1.2 wall 9.0"))
+        self.assertEqual([program.name.partition("/")[2] for program in result.programs], ["true", "agents"])
+        self.assertRegex(summary.render([result], 1, 7, strict=True), r"\n  agent/agents +4 +9\ntotal ")
+        self.assertIs(self.executor.run(step(f"{timed} false")).status, Status.FAILED)
+
     def test_the_program_prints_the_text_of_a_setup_timeout(self) -> None:
         source = (Path(__file__).parents[3] / "crates/tools/local/src/supervisor.rs").read_text()
         self.assertRegex(source.replace("{n_agents}", "2").replace("{}", "60"), retry.SETUP_TIMEOUT)
