@@ -24,6 +24,8 @@ CARGO = {"cargo": 1}
 PROGRAM = "target/debug/regency"
 TEST_PROGRAMS = "target/ci/programs"
 LINK_TEST_PROGRAMS = f"--message-format json-render-diagnostics | python3 -B .ci/gate/test_programs.py {TEST_PROGRAMS}"
+# A test program also passes if its filter matches nothing.
+REQUIRE_A_TEST = "awk '{ print } /^test result: ok. [1-9]/ { ran = 1 } END { exit !ran }'"
 CACHE = "python3 -B .ci/gate/dependency_cache.py"
 # The test command of README.md.
 TESTS = "cargo test --workspace"
@@ -175,7 +177,14 @@ def _rust_tests() -> list[Step]:
         resources={"clusters": 2},
     )
     campaigns = [
-        Step(name, description, f"{TEST_PROGRAMS}/{program} --ignored", Kind.COMPUTE, 900, ("build-tests",))
+        Step(
+            name,
+            description,
+            f"{TEST_PROGRAMS}/{program} --ignored | {REQUIRE_A_TEST}",
+            Kind.COMPUTE,
+            900,
+            ("build-tests",),
+        )
         for name, description, program in [
             ("workloads", "each profile of the simulation of workloads", "regency_scripted"),
             ("simulator", "masters and whole clusters in the simulator", "sim"),
@@ -187,7 +196,8 @@ def _rust_tests() -> list[Step]:
 def _ignored_tests() -> list[Step]:
     def ignored(program: str, package: str, filters: str = "") -> str:
         """As cargo would start it, which is in the folder of its package."""
-        return f"REGENCY_BINARY=$PWD/{PROGRAM} env -C {package} $PWD/{TEST_PROGRAMS}/{program} --ignored {filters}"
+        start = f"REGENCY_BINARY=$PWD/{PROGRAM} env -C {package} $PWD/{TEST_PROGRAMS}/{program}"
+        return f"{start} --ignored {filters} | {REQUIRE_A_TEST}"
 
     def as_root(name: str, description: str, command: str) -> Step:
         missing = has.root() + has.control_groups() + has.programs("dpkg-deb", "objcopy", "readelf")

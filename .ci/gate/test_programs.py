@@ -14,7 +14,9 @@ from pathlib import Path
 def link(lines: Iterable[str], folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     for message in map(json.loads, lines):
-        if message["reason"] == "compiler-artifact" and message["profile"]["test"]:
+        is_test = message["reason"] == "compiler-artifact" and message["profile"]["test"]
+        # The unit tests of a program may have the name of its integration test.
+        if is_test and message["target"]["kind"] != ["bin"]:
             path = folder / message["target"]["name"]
             path.unlink(missing_ok=True)
             path.symlink_to(message["executable"])
