@@ -33,7 +33,7 @@ regency_telemetry::catalogue! {
     DOCUMENTS = "regency_cluster_documents", Gauge, Cluster;
     /// Size of all documents.
     DOCUMENT_BYTES = "regency_cluster_documents_bytes", Gauge, Cluster;
-    /// How full the services' share of the document store is, by number or by size, whichever is more.
+    /// How full the store of services is, by number or by size, whichever is more.
     DOCUMENTS_USED = "regency_cluster_documents_used_ratio", Gauge, Cluster;
     /// Instances that are not launched yet, by what they wait for; `/v2/queue` has the details.
     WAITING = "regency_master_service_instances_waiting", Gauge, Leader, [REASON => WAIT_REASONS];
@@ -171,7 +171,7 @@ fn count_waiting_instances(apps: &WaitingApps) -> [usize; WAIT_REASONS.len()] {
     waiting
 }
 
-/// The fill level of the services' share of the document store.
+/// The fill level of the store of services.
 fn documents_used_ratio(catalog: &Catalog) -> f64 {
     catalog
         .store_usage()
