@@ -32,9 +32,10 @@ FAILURE = re.compile(r"panicked at .*\n.*|^.*(?:AssertionError|VIOLATED).*", re.
 EXCEPTION = re.compile(r"^Traceback \(most recent call last\):\n(?: .*\n)+(.+)", re.MULTILINE)
 FAILURES_MAX = 5
 FAILURE_CHARS_MAX = 400
+NICE = {Kind.BUILD: 8, Kind.DOWNLOAD: 8, Kind.COMPUTE: 19}
 # Each step is a session. With autogroups the kernel shares processors between sessions first, by the nice value in
 # /proc/self/autogroup, and a process's own counts only within its session: sched(7).
-IDLE_PRIORITY = "[ ! -w /proc/self/autogroup ] || echo 19 >/proc/self/autogroup || true; renice -n 19 $$ >/dev/null\n"
+RENICE = "[ ! -w /proc/self/autogroup ] || echo {0} >/proc/self/autogroup || true; renice -n {0} $$ >/dev/null\n"
 
 
 @dataclass(frozen=True)
@@ -101,7 +102,7 @@ class Executor:
 
     def _attempt(self, step: Step) -> Attempt:
         command = step.command
-        script = command if step.kind is Kind.REALTIME else IDLE_PRIORITY + command
+        script = RENICE.format(NICE[step.kind]) + command if step.kind in NICE else command
         limit_s = HANG_FACTOR * step.budget_s + HANG_MARGIN_S
         with self.log(step).open("a+b", buffering=0) as log:
             log.write(f"$ {command}\n".encode())

@@ -12,6 +12,8 @@ class Kind(Enum):
 
     DOWNLOAD = "download"
     """Installs tools or clients, and checks nothing."""
+    BUILD = "build"
+    """Has no deadlines, but other steps wait for it."""
     COMPUTE = "compute"
     """Has no deadlines of its own, and gets only the processor time that the others leave."""
     REALTIME = "realtime"

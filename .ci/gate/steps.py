@@ -69,7 +69,7 @@ def _builds() -> list[Step]:
             "the program, and the tests that need root or take long",
             "cargo test --workspace --locked --no-run --test commands --test end_to_end --test agents --test program "
             + LINK_TEST_PROGRAMS,
-            Kind.COMPUTE,
+            Kind.BUILD,
             900,
             after=("restore-cache",),
             resources=CARGO,
@@ -78,7 +78,7 @@ def _builds() -> list[Step]:
             "build-tests",
             "all other tests, and benchmarks",
             "\n".join(f"{build} {LINK_TEST_PROGRAMS}" for build in TEST_BUILDS),
-            Kind.COMPUTE,
+            Kind.BUILD,
             900,
             after=("build-program",),
             resources=CARGO,
@@ -90,7 +90,7 @@ def _builds() -> list[Step]:
             # begin, whose syncs would wait for the copy.
             "RUSTC_WORKSPACE_WRAPPER= cargo check --locked -p regency --message-format json "
             f"| python3 -B .ci/gate/diagnostics.py\n{CACHE} save",
-            Kind.COMPUTE,
+            Kind.BUILD,
             480,
             after=("build-program",),
             resources=CARGO,

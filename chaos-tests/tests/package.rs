@@ -140,7 +140,13 @@ fn keep_earlier_settings(root: &Path) {
 async fn the_package_runs_masters_and_agents_from_its_units() {
     let dir = tempfile::tempdir().expect("a directory");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package");
-    run_ok(Command::new(script).arg(dir.path()).arg(binary::regency()));
+    run_ok(
+        Command::new(script)
+            // The default of 9 takes a minute for an unoptimized program; see dpkg-deb(1).
+            .env("DPKG_DEB_COMPRESSOR_LEVEL", "1")
+            .arg(dir.path())
+            .arg(binary::regency()),
+    );
     let packages = std::fs::read_dir(dir.path()).expect("made").flatten();
     let mut packages = packages.map(|entry| entry.path());
     let package = packages.find(|path| path.extension().is_some_and(|e| e == "deb"));

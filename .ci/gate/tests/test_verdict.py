@@ -47,6 +47,14 @@ class VerdictTest(unittest.TestCase):
         verdicts = [summary.is_green([self.executor.run(defective)], strict=False) for _ in range(10)]
         self.assertEqual(verdicts, [True] * 3 + [False] + [True] * 6)
 
+    def test_builds_yield_to_steps_with_deadlines_and_other_steps_to_builds(self) -> None:
+        for kind in (Kind.REALTIME, Kind.BUILD, Kind.COMPUTE):
+            self.executor.run(step(self.script('nice >>"$DIR/nice"'), kind))
+        levels = [int(line) for line in (self.dir / "nice").read_text().splitlines()]
+        self.assertEqual(levels, sorted(levels))
+        # The gate runs these tests at the lowest priority, from which no step can rise.
+        self.assertEqual(levels[-1], 19)
+
     def test_a_setup_timeout_is_retried_with_the_same_seed_and_named(self) -> None:
         result = self.executor.run(step(self.fails_once(TIMEOUT)))
         self.assertEqual((result.status, self.attempts()), (Status.PASSED, ["7", "7"]))
