@@ -102,7 +102,8 @@ class Executor:
 
     def _attempt(self, step: Step) -> Attempt:
         command = step.command
-        script = RENICE.format(NICE[step.kind]) + command if step.kind in NICE else command
+        # A gate that was itself started at a low priority keeps it; only root could raise it.
+        script = RENICE.format(max(NICE[step.kind], os.nice(0))) + command if step.kind in NICE else command
         limit_s = HANG_FACTOR * step.budget_s + HANG_MARGIN_S
         with self.log(step).open("a+b", buffering=0) as log:
             log.write(f"$ {command}\n".encode())
