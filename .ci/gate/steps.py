@@ -13,14 +13,16 @@ from gate.model import Kind, Step
 CAPACITY = {
     # Cargo locks its build directory.
     "cargo": 1,
-    # Clusters at the same time. More would starve each other on two processors.
-    "clusters": 3,
+    # Clusters at the same time, of which `cargo test` has two. More would starve each other on two processors.
+    "clusters": 4,
     # Tests that mount file systems, and start a Docker engine.
     "root": 1,
     # apt and micromamba lock their caches.
     "package cache": 1,
 }
 CARGO = {"cargo": 1}
+# `cargo test` is the longest step and often waits, so its builds go first, and most clusters run beside it.
+CARGO_BEFORE_CLUSTERS = {"cargo": 1, "clusters": 3}
 PROGRAM = "target/debug/regency"
 TEST_PROGRAMS = "target/ci/programs"
 LINK_TEST_PROGRAMS = f"--message-format json-render-diagnostics | python3 -B .ci/gate/test_programs.py {TEST_PROGRAMS}"
@@ -57,7 +59,7 @@ def environment(root: Path, seed: int) -> dict[str, str]:
 
 
 def all_steps() -> list[Step]:
-    return [*_builds(), *_downloads(), *_ignored_tests(), *_black_box_tests(), *_rust_tests(), *_analysis()]
+    return [*_builds(), *_downloads(), *_rust_tests(), *_ignored_tests(), *_black_box_tests(), *_analysis()]
 
 
 def _builds() -> list[Step]:
@@ -81,7 +83,7 @@ def _builds() -> list[Step]:
             Kind.BUILD,
             900,
             after=("build-program",),
-            resources=CARGO,
+            resources=CARGO_BEFORE_CLUSTERS,
         ),
         Step(
             "check-shipped",
@@ -92,8 +94,8 @@ def _builds() -> list[Step]:
             f"| python3 -B .ci/gate/diagnostics.py\n{CACHE} save",
             Kind.BUILD,
             480,
-            after=("build-program",),
-            resources=CARGO,
+            after=("build-tests",),
+            resources=CARGO_BEFORE_CLUSTERS,
         ),
     ]
 
@@ -160,7 +162,7 @@ def _downloads() -> list[Step]:
 
 def _rust_tests() -> list[Step]:
     # Tests call cargo for the program, which must not wait for a build.
-    built = ("build-tests", "check-shipped")
+    built = ("check-shipped",)
     # Without nginx and nftables their tests report that they were not checked.
     get_nginx = () if has.installed_or(has.programs("apt-get"), "nginx") else ("get-nginx",)
     get_nftables = () if has.installed_or(has.programs("apt-get") + has.root(), "nft") else ("get-nftables",)
@@ -240,7 +242,7 @@ def _analysis() -> list[Step]:
 
     return [
         # Java is compiled against the Mesos classes of Spark, which would otherwise be downloaded twice.
-        compute("lint", "linters of what is not Rust", ".ci/lint/run", 120, "get-linters", "get-spark"),
+        compute("lint", "linters of what is not Rust", ".ci/lint/run", 180, "get-linters", "get-spark"),
         compute(
             "lint-tests",
             "each linter finds a fault",
