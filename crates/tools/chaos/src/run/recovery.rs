@@ -15,6 +15,11 @@ use crate::report::BUCKET_MS;
 use crate::status::{leader, poll_masters};
 use crate::workload::Clients;
 
+/// An update that is younger than this may be on its way.
+const UPDATE_TRANSIT_SECONDS: f64 = 5.0;
+const UPDATE_AGE_METRIC: &str = "regency_cluster_update_age_max_seconds ";
+const METRICS_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Waits until the cluster has recovered, at most as long as the scenario allows.
 pub(super) async fn wait_for_recovery<D: Driver>(
     plan: &RunPlan,
@@ -28,7 +33,7 @@ pub(super) async fn wait_for_recovery<D: Driver>(
     let http = record.http();
     clients.wind_down_tasks();
     loop {
-        let problems = unrecovered_parts(driver, record, clients, &http, since_us).await?;
+        let problems = unrecovered_parts(plan, driver, record, clients, &http, since_us).await?;
         let after_ms = (record.now_us() - since_us) / 1000;
         if problems.is_empty() {
             progress.print_line(&format!("recovered after {after_ms} ms"));
@@ -46,6 +51,7 @@ pub(super) async fn wait_for_recovery<D: Driver>(
 
 /// Returns the parts of the cluster that have not recovered yet.
 async fn unrecovered_parts<D: Driver>(
+    plan: &RunPlan,
     driver: &mut D,
     record: &Arc<Recorder>,
     clients: &Clients,
@@ -69,7 +75,16 @@ async fn unrecovered_parts<D: Driver>(
     }
     match leader(&statuses) {
         None => problems.push("no leader".to_owned()),
-        Some(leader) => problems.extend(problems_under_leader(leader, &statuses, n_agents)),
+        Some(leader) => {
+            problems.extend(problems_under_leader(leader, &statuses, n_agents));
+            // The schedule of jobs goes on, so a slow machine may never have a moment without an update.
+            let waited = Duration::from_micros(record.now_us() - since_us);
+            let may_judge_by_age = waited >= plan.scenario.heal_within / 2;
+            let n = leader.counts.updates_unacknowledged;
+            if n > 0 && !(may_judge_by_age && are_updates_in_transit(record, http, leader).await) {
+                problems.push(format!("{n} unacknowledged updates"));
+            }
+        }
     }
     if clients.framework_ended() {
         problems.push("the framework stopped".to_owned());
@@ -90,7 +105,22 @@ async fn unrecovered_parts<D: Driver>(
     Ok(problems)
 }
 
-/// Describes the agents, updates and masters that have not caught up with the leader.
+/// Whether the leader shows that no update has waited for long.
+async fn are_updates_in_transit(record: &Recorder, http: &Http, leader: &Status) -> bool {
+    let Some(master) = record.masters().remove(&leader.node_id) else {
+        return false;
+    };
+    let answer = http.get(&master.http, "/metrics", METRICS_TIMEOUT).await;
+    answer.is_ok_and(|answer| has_only_young_updates(&answer.text()))
+}
+
+fn has_only_young_updates(metrics: &str) -> bool {
+    let mut lines = metrics.lines();
+    let age = lines.find_map(|line| line.strip_prefix(UPDATE_AGE_METRIC)?.parse::<f64>().ok());
+    age.is_some_and(|seconds| seconds < UPDATE_TRANSIT_SECONDS)
+}
+
+/// Describes the agents and masters that have not caught up with the leader.
 fn problems_under_leader(leader: &Status, statuses: &[Status], n_agents: u64) -> Vec<String> {
     let mut problems = Vec::new();
     if leader.agents_attached() < n_agents {
@@ -98,10 +128,6 @@ fn problems_under_leader(leader: &Status, statuses: &[Status], n_agents: u64) ->
             "{} of {n_agents} agents connected",
             leader.agents_attached()
         ));
-    }
-    if leader.counts.updates_unacknowledged > 0 {
-        let n = leader.counts.updates_unacknowledged;
-        problems.push(format!("{n} unacknowledged updates"));
     }
     for status in statuses {
         let followed = status.leader.as_ref().map(|followed| followed.id);
@@ -113,4 +139,17 @@ fn problems_under_leader(leader: &Status, statuses: &[Status], n_agents: u64) ->
         }
     }
     problems
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_of_great_or_unknown_age_is_not_in_transit() {
+        for (age, expected) in [("0.25", true), ("31", false), ("", false)] {
+            let metrics = format!("# TYPE {UPDATE_AGE_METRIC}gauge\n{UPDATE_AGE_METRIC}{age}\n");
+            assert_eq!(has_only_young_updates(&metrics), expected, "{age}");
+        }
+    }
 }

@@ -60,8 +60,7 @@ impl JobClient {
         }
     }
 
-    /// Submits until the chaos test winds down, waits until all tasks of its triggers have started, and pauses the
-    /// schedule.
+    /// Submits until the chaos test winds down, and then waits until all tasks of its triggers have started.
     pub(super) async fn run(
         mut self,
         ledger_dir: Option<PathBuf>,
@@ -87,9 +86,6 @@ impl JobClient {
             }
             sleep(PAUSE).await;
         }
-        // Recovery needs a moment without an unacknowledged update, which a slow machine never has while runs start.
-        self.request(Method::POST, &format!("/{ROOT}/pause"), String::new())
-            .await?;
         Ok(())
     }
 
