@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Fixture;
 
-/// One agent with four CPUs. The wall clock shows cluster time.
+/// One agent with four CPUs. The wall clock shows cluster time, apart from `time_without_leader`.
 pub struct Jobs {
     /// The state and its agents.
     pub cluster: Fixture,
@@ -31,6 +31,8 @@ pub struct Jobs {
     pub engine: Engine,
     /// The limits of requests and rounds.
     pub limits: Limits,
+    /// The time for which cluster time has paused, and by which the engine's wall clock is ahead of it.
+    pub time_without_leader: DurationMs,
 }
 
 /// A job with these fields in `run`.
@@ -59,6 +61,7 @@ impl Jobs {
             catalog: Catalog::default(),
             engine: Engine::default(),
             limits: LIMITS,
+            time_without_leader: DurationMs(0),
         };
         it.elect();
         it.request(&Request::Apply(json!(jobs))).unwrap();
@@ -164,11 +167,12 @@ impl Jobs {
         let cluster = &mut self.cluster;
         self.catalog.advance(&cluster.state);
         cluster.planner.assign_offers_to_owners(&cluster.state);
+        let wall = WallTime(cluster.now.0 + self.time_without_leader.0);
         let round = self.engine.round(Inputs {
             limits: self.limits,
             is_attached: &|agent| cluster.attached.contains(agent),
             assignments: cluster.planner.assignments(),
-            ..inputs(&self.catalog, cluster.now, WallTime(cluster.now.0))
+            ..inputs(&self.catalog, cluster.now, wall)
         });
         commands_for(&cluster.state, round)
     }

@@ -59,6 +59,7 @@ impl Pools {
                     runs_kept: 10_000,
                     ..LIMITS
                 },
+                time_without_leader: DurationMs(0),
             },
             durations: BTreeMap::new(),
             external: None,

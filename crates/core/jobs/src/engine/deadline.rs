@@ -79,10 +79,13 @@ impl AttemptJudge<'_> {
         deadline: ClusterTime,
     ) -> DurationMs {
         let term = self.inputs.catalog.state.term();
-        if !term.is_some_and(|term| (since..deadline).contains(&term.began)) {
-            return DurationMs(0);
-        }
-        let real_ms = self.inputs.wall.0.saturating_sub(wall.0);
-        DurationMs(real_ms.saturating_sub(self.inputs.now.since(since).0))
+        // Within one term, a difference between the two clocks is a jump of the leader's.
+        let has_leader_changed = term.is_some_and(|term| term.began >= since);
+        let stop = self.run.stop_request.as_ref();
+        let deadline_wall = stop.and_then(|it| it.deadline_wall);
+        let real_ms = deadline_wall
+            .filter(|_| has_leader_changed)
+            .map_or(0, |it| it.0.saturating_sub(wall.0));
+        DurationMs(real_ms.saturating_sub(deadline.since(since).0))
     }
 }

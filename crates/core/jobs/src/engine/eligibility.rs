@@ -3,7 +3,7 @@
 //!
 //! A run that can never go on gets a request to stop. Its tasks are then killed, and it ends.
 
-use regency_types::{ClusterTime, DurationMs};
+use regency_types::{ClusterTime, DurationMs, WallTime};
 
 use super::Inputs;
 use super::agenda::earliest;
@@ -51,6 +51,12 @@ impl RunUpdate {
             Some(Blocker::Unsatisfiable(reason)) => {
                 self.run.request_stop(Outcome::Skipped, &reason)
             }
+            // A retry of its parent can make a run wait again.
+            Some(Blocker::Dependency(_) | Blocker::EarlierRun(_) | Blocker::Held)
+                if self.run.started.is_none() =>
+            {
+                self.run.startable_since = None;
+            }
             Some(Blocker::ActiveRun(_)) => self.check_again_by(Some(inputs.now + OVERLAP_POLL)),
             // The run is about to start, here or in a peer cluster, so its inputs are now known.
             None | Some(Blocker::Peer) if self.run.started.is_none() => {
@@ -66,7 +72,8 @@ impl RunUpdate {
         }
     }
 
-    pub(super) fn stop_if_past_deadline(&mut self, now: ClusterTime, spec: &RunSpec) {
+    pub(super) fn stop_if_past_deadline(&mut self, inputs: Inputs<'_>, spec: &RunSpec) {
+        let now = inputs.now;
         let Some(deadline_at) = deadline(spec, &self.run) else {
             return;
         };
@@ -81,10 +88,13 @@ impl RunUpdate {
         };
         let seconds = deadline_at.since(self.run.submitted).0 / 1000;
         let reason = format!("did not {verb} within its deadline of {seconds} s");
+        let is_provisional = !self.run.active.is_empty();
+        let deadline_wall = WallTime(inputs.wall.0.saturating_sub(now.since(deadline_at).0));
         self.run.stop_request.get_or_insert(StopRequest {
             outcome: Outcome::TimedOut,
             reason,
-            is_provisional: !self.run.active.is_empty(),
+            is_provisional,
+            deadline_wall: is_provisional.then_some(deadline_wall),
         });
     }
 }

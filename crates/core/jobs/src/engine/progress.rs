@@ -49,7 +49,7 @@ pub(super) fn advance(inputs: Inputs<'_>, job: &JobSpec, stored: &Run) -> RunUpd
     }
     if has_unfinished_indexes(&update.run) {
         update.stop_if_preconditions_fail(inputs, job);
-        update.stop_if_past_deadline(inputs.now, &job.run);
+        update.stop_if_past_deadline(inputs, &job.run);
     }
     update.kill_unwanted_tasks(inputs.catalog);
     // A run that was sent to another cluster (a peer) has its tasks there, and ends when that cluster reports its end.

@@ -142,6 +142,7 @@ fn finish(run: &mut Run, peer: &str, end: GuestEnd, now: ClusterTime) {
             outcome: end.outcome,
             reason: short_message(&format!("in {peer}: {reason}")),
             is_provisional: false,
+            deadline_wall: None,
         });
     }
     let outcome = match &run.stop_request {

@@ -238,7 +238,8 @@ impl RequestPlanner<'_> {
 fn refuse_dependency_without_run(run: &Run, newest: &Definition) -> Result<(), Error> {
     let mut dependencies = newest.job.dependencies.iter().map(|it| &it.id);
     if run.version != newest.version
-        && let Some(id) = dependencies.find(|id| !run.has_parent(id) && !run.left_out.contains(id))
+        && let Some(left_out) = &run.left_out
+        && let Some(id) = dependencies.find(|id| !run.has_parent(id) && !left_out.contains(id))
     {
         return Err(Error::Conflict(format!(
             "'{}' now depends on '{id}', which is not part of run {}; start a new run",

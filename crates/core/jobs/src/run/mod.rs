@@ -74,9 +74,10 @@ pub(crate) struct Run {
     /// The dependencies that have a run in the same workflow.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) parents: Vec<Dependency>,
-    /// The other dependencies, which its submission has left out. A retry tells them from new ones.
+    /// The other dependencies, which its submission has left out. A retry tells them from new ones. `None` if an earlier
+    /// release wrote the run.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) left_out: Vec<JobId>,
+    pub(crate) left_out: Option<Vec<JobId>>,
     /// Whether it is a parent of another run. Only then it keeps its outputs.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_children: bool,
@@ -211,6 +212,9 @@ pub(crate) struct StopRequest {
     /// Whether it is for a deadline that the run may have met, by ends that its agents have yet to report.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_provisional: bool,
+    /// The leader's clock at that deadline. Cluster time does not show for how long tasks ran without a leader.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) deadline_wall: Option<WallTime>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -271,6 +275,7 @@ impl Run {
                 outcome,
                 reason: short_message(reason),
                 is_provisional: false,
+                deadline_wall: None,
             });
         }
     }

@@ -26,6 +26,8 @@ const DRAINED_ATTEMPT_BYTES: usize = 280 + DRAINED_MESSAGE.len();
 const RETRY_BYTES: usize = 60;
 /// The id under which another cluster has placed the run in this one.
 const PLACEMENT_ID_BYTES: usize = 180;
+/// The times that a run records for a deadline, or for the limit of its restarts.
+const TIME_LIMIT_BYTES: usize = 60;
 /// One index in the list of pending or failed indexes.
 const INDEX_BYTES: usize = 7;
 
@@ -52,10 +54,8 @@ impl Run {
         let spec = &definition.job.run;
         self.version = definition.version;
         let dependencies = definition.job.dependencies.iter().map(|it| &it.id);
-        self.left_out = dependencies
-            .filter(|id| !self.has_parent(id))
-            .cloned()
-            .collect();
+        let left_out = dependencies.filter(|id| !self.has_parent(id));
+        self.left_out = Some(left_out.cloned().collect());
         self.is_gang = spec.gang.is_some();
         self.user = definition.run_as().user;
         self.priority = self.origin.priority.unwrap_or(spec.priority);
@@ -87,7 +87,10 @@ impl Run {
     /// Sets `reserved_bytes` to the sum of the bounds of all parts, with `n_slots` attempts at a time.
     fn reserve_space(&mut self, definition: &Definition, n_slots: u32) {
         let spec = &definition.job.run;
+        let n_time_limits = usize::from(spec.deadline_seconds.is_some())
+            + usize::from(spec.restart.time_limit().is_some());
         self.reserved_bytes = FIXED_BYTES
+            + n_time_limits * TIME_LIMIT_BYTES
             + self.known_fields_bytes()
             + self.reserved_for_attempts(spec, n_slots)
             + self.reserved_for_outputs()
@@ -106,11 +109,10 @@ impl Run {
             self.submitter,
             self.key.job,
             self.selection,
-            self.limits
+            self.limits,
+            self.left_out
         ]);
-        // Each id has quotes and a comma.
-        let left_out = self.left_out.iter().map(|id| id.as_str().len() + 3);
-        fields.to_string().len() + left_out.sum::<usize>()
+        fields.to_string().len()
     }
 
     fn reserved_for_attempts(&self, spec: &RunSpec, n_slots: u32) -> usize {

@@ -65,6 +65,23 @@ fn the_time_of_an_end_counts_on_any_clock_and_under_any_leader() {
 }
 
 #[test]
+fn the_time_without_a_leader_extends_a_deadline_only_before_it() {
+    for (ran_seconds, expected) in [(39.0, Succeeded), (41.0, TimedOut)] {
+        for n_later_outages in 0..3 {
+            let mut jobs = launched(json!({"deadlineSeconds": 10}));
+            start_all(&mut jobs, 100.0);
+            for _ in 0..=n_later_outages {
+                jobs.time_without_leader.0 += 30_000;
+                jobs.elect();
+                jobs.pass(12);
+            }
+            end(&mut jobs, TaskState::Finished, 100.0 + ran_seconds);
+            assert_eq!(jobs.states("work"), [expected], "{n_later_outages}");
+        }
+    }
+}
+
+#[test]
 fn a_deadline_is_judged_also_if_the_start_is_reported_late() {
     for clock in &CLOCKS[..2] {
         for (ran_seconds, expected) in [(9.0, Succeeded), (11.0, TimedOut)] {

@@ -297,6 +297,26 @@ fn the_time_for_restarts_begins_when_a_run_may_start() {
     }
 }
 
+#[test]
+fn the_time_for_restarts_begins_again_if_a_retry_makes_a_run_wait() {
+    let mut clean_up = job("tidy", json!({"cpus": 3}));
+    clean_up["dependencies"] = json!([{"id": "work", "condition": "done"}]);
+    clean_up["run"]["restart"] = json!({"policy": "ON_FAILURE", "activeDeadlineSeconds": 10});
+    let hog = job("hog", json!({"cpus": 2}));
+    let mut jobs = Jobs::new(&[job("work", json!({})), clean_up, hog]);
+    let key = jobs.submit("work");
+    jobs.settle();
+    jobs.submit("hog");
+    jobs.settle();
+    jobs.exit(1);
+    jobs.request(&Request::Retry(key.job, key.id)).unwrap();
+    jobs.settle();
+    jobs.pass(60);
+    [0, 0, 1].into_iter().for_each(|it| jobs.exit(it));
+    jobs.pass(9);
+    assert_eq!(jobs.running(), ["tidy.0"]);
+}
+
 /// `start` has succeeded. Of its children, `a` has failed, and `b` has exited with this status unless it still runs.
 fn failed_fork(status_of_b: Option<u8>) -> Jobs {
     let mut jobs = Jobs::new(&[
@@ -367,14 +387,40 @@ fn a_retry_is_refused_if_it_cannot_keep_the_new_order() {
     assert!(refusal.to_string().contains("contradict the order"));
 }
 
+/// Rewrites the runs as 0.4.0 stored them.
+fn forget_left_out_dependencies(jobs: &mut Jobs) {
+    let empty = regency_state::State::default();
+    let documents = jobs.cluster.state.documents_since(&empty);
+    let writes: Vec<_> = documents
+        .filter_map(|change| {
+            let document = change.after?;
+            let mut value: Value = serde_json::from_slice(&document.value).ok()?;
+            value["value"].as_object_mut()?.remove("left_out")?;
+            Some(regency_state::DocumentWrite {
+                key: document.key.clone(),
+                expected_version: Some(document.version),
+                value: Some(value.to_string().into()),
+                principal: document.principal.clone(),
+            })
+        })
+        .collect();
+    assert!(!writes.is_empty());
+    jobs.commit(Command::WriteDocuments(WriteDocuments { writes }));
+}
+
 #[test]
 fn a_dependency_that_was_left_out_stays_so_in_the_retry_of_a_changed_job() {
-    let mut jobs = Jobs::new(&[job("a", json!({})), child("b", &["a"])]);
-    jobs.submit("b");
-    jobs.settle();
-    jobs.exit(1);
-    let mut corrected = child("b", &["a"]);
-    corrected["run"]["cmd"] = json!("work better");
-    retry_after_change(&mut jobs, "b", corrected).unwrap();
-    assert_eq!(jobs.running(), ["b.0"]);
+    for is_from_earlier_release in [false, true] {
+        let mut jobs = Jobs::new(&[job("a", json!({})), child("b", &["a"])]);
+        jobs.submit("b");
+        jobs.settle();
+        jobs.exit(1);
+        if is_from_earlier_release {
+            forget_left_out_dependencies(&mut jobs);
+        }
+        let mut corrected = child("b", &["a"]);
+        corrected["run"]["cmd"] = json!("work better");
+        retry_after_change(&mut jobs, "b", corrected).unwrap();
+        assert_eq!(jobs.running(), ["b.0"]);
+    }
 }
