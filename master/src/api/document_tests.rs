@@ -209,6 +209,11 @@ async fn only_an_author_gives_up_a_secret_without_the_right_to_it() {
     let job = |id: &str, run: &Value| json!({"id": id, "run": run});
     fixture.ok("PUT /v2/apps/web", secret.clone()).await;
     fixture.ok("PUT /v2/apps/site/web", secret.clone()).await;
+    for app in [&plain, &secret] {
+        let mut idle = app.clone();
+        idle["instances"] = 0.into();
+        fixture.ok("PUT /v2/apps/idle?force=true", idle).await;
+    }
     let jobs = json!([job("dump", &secret), job("sync", &secret)]);
     fixture.ok("PUT /regency/jobs", jobs).await;
     // As if the team had written all this while it had the right.
@@ -247,6 +252,8 @@ async fn only_an_author_gives_up_a_secret_without_the_right_to_it() {
         (team, web, plain.clone(), 200),
         (team, web, json!({"version": first["version"]}), 403),
         (team, web, secret.clone(), 403),
+        (ON_CALL, "PUT /v2/apps/idle?force=true", plain.clone(), 403),
+        (team, "PUT /v2/apps/idle?force=true", plain.clone(), 200),
         (
             ON_CALL,
             "PUT /v2/groups/site?force=true",

@@ -86,7 +86,7 @@ impl Draft<'_> {
     fn authorize_replacing(&self, service: &Service, replaced: &Definition) -> Result<(), Error> {
         let own_versions = service
             .versions()
-            .filter(|it| it.author == self.deployment.author && !may_be_suspension(it))
+            .filter(|it| it.author == self.deployment.author && !may_be_suspension(service, it))
             .map(|it| it.app.run_as());
         self.authorize(Some(&replaced.app.run_as().for_replacing(own_versions)))
     }
@@ -120,8 +120,14 @@ impl Draft<'_> {
 }
 
 /// Whether a version may have come from scaling to 0, so that its author need never have had the right to its secrets.
-fn may_be_suspension(definition: &Definition) -> bool {
-    definition.app.instances == 0 && definition.version != definition.created
+fn may_be_suspension(service: &Service, definition: &Definition) -> bool {
+    let keeps_config = definition.version != definition.config;
+    // Even scaling gets a new configuration if the ports of upstreams have changed.
+    let mut earlier = service
+        .versions()
+        .filter(|it| it.version < definition.version);
+    definition.app.instances == 0
+        && (keeps_config || earlier.any(|it| only_scales_to_zero(&it.app, &definition.app)))
 }
 
 fn only_scales_to_zero(old: &App, new: &App) -> bool {
