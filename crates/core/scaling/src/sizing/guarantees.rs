@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use regency_planner::{Node, NodeKind, Trial};
+use regency_planner::Trial;
 use regency_resources::Quantities;
 use regency_state::model::Agent;
 
@@ -27,7 +27,7 @@ impl GroupSizer<'_, '_> {
         let mut added = Vec::new();
         for node_index in node_indexes {
             let node = &trial.nodes()[node_index];
-            if !node.is_in_use && is_worth_adding(node, &uncovered, &available_without_gpus) {
+            if !node.is_in_use && may_cover(node.agent, &uncovered, &available_without_gpus) {
                 trial.set_in_use(node_index, true);
                 added.push(node_index);
                 uncovered = trial.uncovered_guarantees();
@@ -40,6 +40,21 @@ impl GroupSizer<'_, '_> {
                 trial.set_in_use(node_index, true);
             }
         }
+    }
+
+    /// Whether an agent, which the trial has just taken out of use, must stay for a guarantee.
+    pub(super) fn is_needed_for_guarantees(
+        &self,
+        trial: &Trial<'_>,
+        agent: &Agent,
+        uncovered_before: &Quantities,
+    ) -> bool {
+        let newly_uncovered = trial
+            .uncovered_guarantees_without(agent)
+            .less(uncovered_before);
+        let available_without_gpus = || self.resources_of_templates_without_gpus();
+        !newly_uncovered.is_empty()
+            && (!has_gpus(agent) || may_cover(agent, &newly_uncovered, &available_without_gpus()))
     }
 
     /// The names of the resources that groups without GPUs have, unless their maximum is 0.
@@ -61,15 +76,14 @@ impl GroupSizer<'_, '_> {
     }
 }
 
-/// As for waiting work, no machine with GPUs is requested for what a group without GPUs has.
-fn is_worth_adding(
-    node: &Node<'_>,
+/// As for waiting work, no machine with GPUs is requested or kept for what a group without GPUs has.
+fn may_cover(
+    agent: &Agent,
     uncovered: &Quantities,
     available_without_gpus: &BTreeSet<String>,
 ) -> bool {
-    let is_new_with_gpus = node.kind == NodeKind::New && has_gpus(node.agent);
-    uncovered_resources_of(node.agent, uncovered)
-        .any(|name| !is_new_with_gpus || !available_without_gpus.contains(name))
+    uncovered_resources_of(agent, uncovered)
+        .any(|name| !has_gpus(agent) || !available_without_gpus.contains(name))
 }
 
 /// The names of the `uncovered` resources of which an agent has some.

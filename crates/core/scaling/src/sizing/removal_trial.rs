@@ -70,7 +70,7 @@ impl<'a> GroupSizer<'a, '_> {
         if is_group_above_max {
             return Ok(());
         }
-        if !uncovered_before.contains(&trial.uncovered_guarantees_without(agent)) {
+        if self.is_needed_for_guarantees(trial, agent, &uncovered_before) {
             return Err(RemovalObstacle::Guarantee);
         }
         // The agent may itself be one of the empty agents that its group keeps ready.

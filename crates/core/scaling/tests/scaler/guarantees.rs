@@ -107,6 +107,23 @@ fn only_a_guarantee_of_gpus_buys_a_machine_with_gpus() {
 }
 
 #[test]
+fn a_machine_with_gpus_does_not_stay_for_a_guarantee_of_cpus() {
+    let mut cloud = Cloud::new(json!({"idleSeconds": 30}));
+    let resources = "cpus:8;gpus:1;mem:1000;disk:100";
+    cloud.set(
+        "gpu",
+        json!({"resources": resources, "min": 1, "max": 1, "idleSeconds": 30}),
+    );
+    cloud.pass(100);
+    cloud.force_pool("a", json!({"guarantee": {"cpus": 2}}));
+    cloud.set("gpu", json!({"min": 0}));
+    cloud.pass(200);
+    cloud.assert_rests_with(1);
+    let machine = cloud.machines.values().next().unwrap();
+    assert_eq!(machine.call.environment["MACHINE_GROUP"], "g");
+}
+
+#[test]
 fn a_failed_request_is_kept_while_a_guarantee_needs_its_machine() {
     let mut cloud = Cloud::new(json!({}));
     cloud.fault = |call| {
