@@ -214,6 +214,11 @@ async fn output_that_the_agent_has_removed_is_reported_as_that() {
         })
         .await;
     }
+    let agent = ended["attempts"][0]["agentId"].as_str().unwrap();
+    let gone = operator.regency("agents", &["gone", agent, "--yes"]).await;
+    assert!(gone.status.success(), "{}", text(&gone.stderr));
+    let output = operator.regency("job", &["logs", "load"]).await;
+    assert_contains(&text(&output.stderr), &["its agent is gone"]);
 }
 
 #[tokio::test]

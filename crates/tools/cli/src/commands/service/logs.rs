@@ -122,7 +122,7 @@ impl InstanceLogs<'_> {
         let member = self.flags.member.as_deref().or(failed_member);
         PrefixedOutput {
             client: self.api.0.clone(),
-            sandbox: logs::output_directory(task.sandbox(), member),
+            sandbox: task.sandbox().with_member(member),
             name: short_id::task(task.id()),
             tail,
         }

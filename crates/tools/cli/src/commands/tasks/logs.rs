@@ -128,7 +128,7 @@ async fn show_task(
 ) -> anyhow::Result<()> {
     // Without `--follow` the task counts as ended, so the copy stops at the end of the present output.
     let (ended, has_ended) = watch::channel(!flags.follow);
-    let sandbox = output_directory(task.sandbox(), flags.member.as_deref());
+    let sandbox = task.sandbox().with_member(flags.member.as_deref());
     let result = tokio::select! {
         result = copy_output(operator, sandbox, flags.tail, has_ended) => result,
         error = watch_for_end(operator, task, &ended) => return Err(error),
@@ -170,18 +170,6 @@ pub(crate) fn init_step_hint(task: &Task) -> Option<String> {
     })
 }
 
-/// The directory with the output of a member, or of the main task.
-pub(crate) fn output_directory(mut sandbox: Sandbox, member: Option<&str>) -> Sandbox {
-    if let Some(name) = member {
-        sandbox.path = format!(
-            "{}/{}",
-            sandbox.path,
-            regency_wire::members::output_directory(name)
-        );
-    }
-    sandbox
-}
-
 /// Copies stdout and stderr of a sandbox to those of this process, until there is nothing new after `ended` is true.
 pub(crate) async fn copy_output(
     operator: &OperatorClient,
@@ -211,7 +199,10 @@ pub(crate) async fn show_end_of_stderr(
 ) -> std::io::Result<()> {
     let read = async {
         let operator = masters.client()?.with_all_members().await?;
-        let sandbox = output_directory(find_task(&operator, task, None).await?.sandbox(), member);
+        let sandbox = find_task(&operator, task, None)
+            .await?
+            .sandbox()
+            .with_member(member);
         let reader = SandboxReader::new(&operator, &sandbox, "stderr");
         anyhow::Ok(reader.tail(END_BYTES).await?)
     };

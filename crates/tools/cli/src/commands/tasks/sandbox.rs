@@ -7,6 +7,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regency_api::routes;
 use regency_client::Answer;
 use regency_operator::{Denied, OperatorClient, RequestKind};
+use regency_wire::members;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -36,6 +37,8 @@ const TAIL_BYTES: u64 = 1 << 20;
 pub(crate) struct Sandbox {
     pub(crate) agent: String,
     pub(crate) path: String,
+    /// The init step or sidecar whose output is read, instead of that of the main task.
+    member: Option<String>,
 }
 
 impl Sandbox {
@@ -44,6 +47,7 @@ impl Sandbox {
         Self {
             agent: agent.to_owned(),
             path: format!("/frameworks/{framework}/executors/{task}/runs/latest"),
+            member: None,
         }
     }
 
@@ -57,6 +61,22 @@ impl Sandbox {
         Self {
             agent: agent.to_owned(),
             path: format!("/frameworks/{framework}/executors/{executor}/tasks/{task}"),
+            member: None,
+        }
+    }
+
+    /// Selects the output of this init step or sidecar; with `None`, that of the main task.
+    pub(crate) fn with_member(self, member: Option<&str>) -> Self {
+        Self {
+            member: member.map(str::to_owned),
+            ..self
+        }
+    }
+
+    fn output_path(&self, file: &str) -> String {
+        match &self.member {
+            Some(name) => format!("{}/{}/{file}", self.path, members::output_directory(name)),
+            None => format!("{}/{file}", self.path),
         }
     }
 }
@@ -86,7 +106,7 @@ pub(crate) struct SandboxReader {
     files_route: String,
     /// The query parameter that names the file.
     path_parameter: String,
-    /// The URL that lists its directory.
+    /// The URL that lists the sandbox.
     directory_url: String,
     file: String,
     offset: u64,
@@ -108,7 +128,7 @@ enum ReadOutcome {
 impl SandboxReader {
     pub(crate) fn new(client: &OperatorClient, sandbox: &Sandbox, file: &str) -> Self {
         let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
-        let path = encode(&format!("{}/{file}", sandbox.path));
+        let path = encode(&sandbox.output_path(file));
         let files_route = routes::agent_files(&encode(&sandbox.agent));
         Self {
             client: client.clone(),
@@ -183,11 +203,14 @@ impl SandboxReader {
         }
     }
 
-    /// Fails if the agent says that the whole sandbox is missing, so that no file of it is worth waiting for.
+    /// Fails if the whole sandbox or its agent is missing, so that no file of it is worth waiting for.
     async fn check_sandbox_exists(&self) -> Result<(), CopyError> {
         match self.get(&self.directory_url, &[]).await {
             Ok((_, response)) if response.status == 404 => Err(self.unreadable(
                 "its sandbox was removed, after the agent's --gc-delay or to free its disk; or it has not started".to_owned(),
+            )),
+            Err(ReadOutcome::Missing(_)) => Err(self.unreadable(
+                "its agent is gone, and the sandbox with it".to_owned(),
             )),
             _ => Ok(()),
         }
