@@ -219,8 +219,13 @@ impl AttemptJudge<'_> {
             .unwrap_or(task.state.name());
         let ended =
             |outcome, message: &str| self.ended_attempt(attempt, Some(task), outcome, message);
-        let is_stopping = self.run.stop_request.is_some();
-        if is_stopping && task.state == TaskState::Killed {
+        let is_drained = has_reason(update, Reason::AgentDraining)
+            && matches!(task.state, TaskState::Killed | TaskState::GoneByOperator);
+        let stop = self.run.stop_request.as_ref();
+        let is_stopping = stop.is_some();
+        // The drain may have come before the deadline, and only its report after it.
+        let may_precede_stop = is_drained && stop.is_some_and(|it| it.is_provisional);
+        if is_stopping && task.state == TaskState::Killed && !may_precede_stop {
             return ended(Outcome::Stopped, message);
         }
         let is_preempted =
@@ -228,8 +233,6 @@ impl AttemptJudge<'_> {
         if is_preempted && !is_stopping {
             return ended(Outcome::Preempted, "preempted");
         }
-        let is_drained = has_reason(update, Reason::AgentDraining)
-            && matches!(task.state, TaskState::Killed | TaskState::GoneByOperator);
         if is_drained {
             let outcome = if self.repeats_after_drain() {
                 Outcome::Preempted

@@ -5,7 +5,7 @@
 //! in time, and none would have been repeated.
 //!
 //! A deadline is in *cluster time*, which pauses while there is no leader. The end of a task is on its agent's clock,
-//! which may differ from the leader's. The task's start is known on both, and relates the two.
+//! which may differ from the leader's. The task's start is bounded on both, and relates the two.
 
 use regency_api::jobs::TIMED_OUT_STATUS;
 use regency_types::{ClusterTime, DurationMs, WallTime};
@@ -54,21 +54,15 @@ impl AttemptJudge<'_> {
         let task = self.task_of(attempt)?;
         let update = task.unacked.as_ref().filter(|it| it.state.is_terminal())?;
         let end = Some(agent_wall(&decode_status(&update.status))).filter(|it| it.0 > 0)?;
-        // One moment in cluster time, on the leader's clock, and on the agent's.
-        let (at, on_leader, on_agent) = match attempt.start {
-            Some(start) if start.at < deadline => {
-                (start.at, command_start_time(task)?, start.agent_wall)
-            }
-            // The start was reported late too, so only the launch is left. An agent's clock that shows the start
-            // before it is behind by at least that much.
-            late_start => {
-                let launch = first_seen(task)?;
-                let on_agent = late_start.map_or(launch, |it| it.agent_wall.min(launch));
-                (task.launched, launch, on_agent)
-            }
-        };
-        let elapsed = DurationMs(end.0.saturating_sub(on_agent.0));
-        Some(at + elapsed <= deadline + self.time_without_leader(at, on_leader, deadline))
+        let launch = first_seen(task)?;
+        // The start lies between the launch and its own report. The agent's clock is off by as much as it denies that.
+        let (start_on_agent, start) = attempt.start.map_or((launch, launch), |it| {
+            let reported = command_start_time(task).unwrap_or(it.agent_wall);
+            (it.agent_wall, it.agent_wall.min(reported).max(launch))
+        });
+        let elapsed = DurationMs(start.0 - launch.0 + end.0.saturating_sub(start_on_agent.0));
+        let paused = self.time_without_leader(task.launched, launch, deadline);
+        Some(task.launched + elapsed <= deadline + paused)
     }
 
     /// For how long cluster time has paused between `since`, when the leader's clock showed `wall`, and `deadline`.

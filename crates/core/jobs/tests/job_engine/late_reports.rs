@@ -2,6 +2,8 @@
 
 use RunState::{Failed, Skipped, Succeeded, TimedOut};
 
+use regency_wire::v1::task_status::Reason;
+
 use super::*;
 
 /// The reading of an agent's clock at the launch: a true one, one that is behind, and one that is ahead.
@@ -98,6 +100,37 @@ fn a_deadline_is_judged_also_if_the_start_is_reported_late() {
             end(&mut jobs, TaskState::Finished, clock + ran_seconds);
             assert_eq!(jobs.states("work"), [expected]);
         }
+    }
+}
+
+#[test]
+fn the_delay_of_the_report_of_a_start_does_not_count_against_a_deadline() {
+    for clock in &CLOCKS[..2] {
+        for (ran_seconds, expected) in [(9.0, Succeeded), (11.0, TimedOut)] {
+            let mut jobs = launched(json!({"deadlineSeconds": 10}));
+            jobs.pass(6);
+            start_all(&mut jobs, *clock);
+            jobs.pass(6);
+            end(&mut jobs, TaskState::Finished, clock + ran_seconds);
+            assert_eq!(jobs.states("work"), [expected]);
+        }
+    }
+}
+
+#[test]
+fn a_drain_within_the_deadline_is_the_cause_of_the_failure() {
+    for (ran_seconds, expected) in [(9.0, Failed), (11.0, TimedOut)] {
+        let mut jobs = launched(json!({"deadlineSeconds": 10}));
+        start_all(&mut jobs, 100.0);
+        jobs.pass(12);
+        let drained = TaskStatus {
+            reason: Some(Reason::AgentDraining.into()),
+            ..status_at(100.0 + ran_seconds)
+        };
+        jobs.cluster
+            .report_status(&jobs.tasks()[0], TaskState::Killed, &drained);
+        jobs.settle();
+        assert_eq!(jobs.states("work"), [expected]);
     }
 }
 
