@@ -272,6 +272,17 @@ async fn only_an_author_gives_up_a_secret_without_the_right_to_it() {
         assert_eq!(status, expected, "{principal}: {line} {body}: {text}");
         assert!(status == 200 || text.contains("use_secrets"), "{text}");
     }
+    // Restarts at 0 instances need no right either, and push the older versions out.
+    fixture.ok("PUT /v2/apps/other", secret).await;
+    let other = "PUT /v2/apps/other?force=true";
+    let restart = ("POST /v2/apps/other/restart?force=true", Value::Null, 200);
+    let steps = std::iter::once((other, json!({"instances": 0}), 200))
+        .chain(std::iter::repeat_n(restart, 30))
+        .chain([(other, plain, 403)]);
+    for (line, body, expected) in steps {
+        let (status, text) = fixture.master.send(&request(ON_CALL, line, &body)).await;
+        assert_eq!(status, expected, "{line} {body}: {text}");
+    }
 }
 
 #[tokio::test]

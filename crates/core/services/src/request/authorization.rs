@@ -121,13 +121,14 @@ impl Draft<'_> {
 
 /// Whether a version may have come from scaling to 0, so that its author need never have had the right to its secrets.
 fn may_be_suspension(service: &Service, definition: &Definition) -> bool {
-    let keeps_config = definition.version != definition.config;
-    // Even scaling gets a new configuration if the ports of upstreams have changed.
-    let mut earlier = service
-        .versions()
-        .filter(|it| it.version < definition.version);
+    // Only a kept predecessor can show that more has changed.
+    let predecessor = service.versions().find(|it| {
+        it.number
+            .is_some_and(|number| Some(number + 1) == definition.number)
+    });
     definition.app.instances == 0
-        && (keeps_config || earlier.any(|it| only_scales_to_zero(&it.app, &definition.app)))
+        && definition.version != definition.created
+        && predecessor.is_none_or(|it| only_scales_to_zero(&it.app, &definition.app))
 }
 
 fn only_scales_to_zero(old: &App, new: &App) -> bool {
