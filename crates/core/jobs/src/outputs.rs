@@ -101,6 +101,7 @@ pub(crate) enum SyntaxError {
 pub(crate) fn record(run: &mut Run, file: &[u8]) -> Result<(), OutputError> {
     let mut outputs = parse(file)?;
     if outputs.is_empty() || !run.has_children {
+        run.has_lost_outputs |= !outputs.is_empty();
         return Ok(());
     }
     // The outputs that other indexes of the run have written are merged in, and must agree.

@@ -97,11 +97,17 @@ impl RequestPlanner<'_> {
             let has_children = workflow.iter().any(|it| it.has_parent(&run.key.job));
             if is_reopened(run) {
                 let repeated = self.reopened(run, is_follower(run), has_children)?;
+                if has_children {
+                    refuse_lost_outputs(&repeated)?;
+                }
                 self.draft.put_run(repeated);
-            } else if run.end.is_none() && has_children && !run.has_children {
-                let mut new_parent = run.clone();
-                new_parent.keep_outputs();
-                self.draft.put_run(new_parent);
+            } else if has_children && !run.has_children {
+                refuse_lost_outputs(run)?;
+                if run.end.is_none() {
+                    let mut new_parent = run.clone();
+                    new_parent.keep_outputs();
+                    self.draft.put_run(new_parent);
+                }
             }
         }
         Ok(())
@@ -249,6 +255,17 @@ fn refuse_dependency_without_run(run: &Run, newest: &Definition) -> Result<(), E
     Ok(())
 }
 
+/// Refuses a new parent whose children would lack outputs that it has written.
+fn refuse_lost_outputs(parent: &Run) -> Result<(), Error> {
+    if parent.has_lost_outputs {
+        return Err(Error::Conflict(format!(
+            "The outputs of '{}' were not kept in run {}, where nothing depended on it; start a new run",
+            parent.key.job, parent.key.id
+        )));
+    }
+    Ok(())
+}
+
 /// Refuses a workflow in which the new order of the reopened runs contradicts the old order of the others.
 fn refuse_cycle(workflow: &[&Run]) -> Result<(), Error> {
     let sorted = in_dependency_order(workflow.to_vec(), |child, parent| {
@@ -292,5 +309,6 @@ fn reopen_indexes(run: &mut Run, n_indexes: u32, follows_failure: bool) {
             .clone()
             .unwrap_or_else(|| IndexSet::below(n_indexes));
         run.outputs.clear();
+        run.has_lost_outputs = false;
     }
 }

@@ -81,6 +81,9 @@ pub(crate) struct Run {
     /// Whether it is a parent of another run. Only then it keeps its outputs.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) has_children: bool,
+    /// Whether a task has written outputs that were not kept, because it had no children.
+    #[serde(rename = "lost_outputs", skip_serializing_if = "is_default")]
+    pub(crate) has_lost_outputs: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) outputs: Labels,
     pub(crate) created: WallTime,

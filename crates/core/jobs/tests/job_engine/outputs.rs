@@ -147,3 +147,31 @@ fn after_a_restore_an_adopted_step_starts_again_only_with_the_outputs_of_its_par
     finish(&mut jobs, "A=2");
     assert_eq!(variables(&jobs.tasks()[0])["A"], "2");
 }
+
+#[test]
+fn a_retry_gives_no_new_follower_a_part_of_the_outputs() {
+    for (file, is_refused) in [("PART=1", true), ("", false)] {
+        for status_of_second_index in [None, Some(0), Some(1)] {
+            let mut parts = child("parts", &["start"]);
+            parts["run"]["count"] = json!(2);
+            let merge = child("merge", &["start"]);
+            let mut jobs = Jobs::new(&[job("start", json!({})), parts, merge]);
+            jobs.submit("start");
+            jobs.settle();
+            jobs.exit(0);
+            let merge = jobs.tasks().into_iter().find(|it| it.name == "merge");
+            jobs.cluster
+                .report(&merge.unwrap(), TaskState::Failed, None);
+            jobs.settle();
+            finish(&mut jobs, file);
+            if let Some(status) = status_of_second_index {
+                jobs.exit(status);
+            }
+            jobs.request(&Request::Apply(child("merge", &["parts"])))
+                .unwrap();
+            let retry = jobs.request(&Request::Retry(job_id("merge"), "latest".into()));
+            let names_cause = retry.err().map(|it| it.to_string().contains("not kept"));
+            assert_eq!(names_cause, is_refused.then_some(true));
+        }
+    }
+}
