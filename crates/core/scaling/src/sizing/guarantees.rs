@@ -42,6 +42,24 @@ impl GroupSizer<'_, '_> {
         }
     }
 
+    /// The nodes that must not let `agent` go: those with GPUs, which would not stay for the guarantees that it covers.
+    pub(super) fn nodes_that_hold_no_guarantee(
+        &self,
+        trial: &Trial<'_>,
+        agent: &Agent,
+    ) -> Vec<usize> {
+        let mut configs = self.inputs.state.role_configs();
+        let are_gpus_guaranteed = configs.any(|config| config.quota.guarantees.has("gpus"));
+        if has_gpus(agent) || are_gpus_guaranteed || !self.has_guarantees() {
+            return Vec::new();
+        }
+        let nodes = trial.nodes().iter().enumerate();
+        nodes
+            .filter(|(_, node)| node.is_in_use && node.group.is_some() && has_gpus(node.agent))
+            .map(|(node_index, _)| node_index)
+            .collect()
+    }
+
     /// Whether an agent, which the trial has just taken out of use, must stay for a guarantee.
     pub(super) fn is_needed_for_guarantees(
         &self,
@@ -74,6 +92,22 @@ impl GroupSizer<'_, '_> {
         let mut configs = self.inputs.state.role_configs();
         configs.any(|config| !config.quota.guarantees.is_empty())
     }
+}
+
+/// Reads the trial as it would be without these nodes, which are in use.
+pub(super) fn without_nodes<T>(
+    trial: &mut Trial<'_>,
+    node_indexes: &[usize],
+    read: impl FnOnce(&Trial<'_>) -> T,
+) -> T {
+    for node_index in node_indexes {
+        trial.set_in_use(*node_index, false);
+    }
+    let result = read(trial);
+    for node_index in node_indexes {
+        trial.set_in_use(*node_index, true);
+    }
+    result
 }
 
 /// As for waiting work, no machine with GPUs is requested or kept for what a group without GPUs has.

@@ -9,6 +9,7 @@ use regency_state::model::Agent;
 use regency_types::DurationMs;
 use regency_workload::MoveObstacle;
 
+use super::guarantees::without_nodes;
 use super::{GroupSizer, count_spare_nodes};
 use crate::document::Group;
 
@@ -51,7 +52,8 @@ impl<'a> GroupSizer<'a, '_> {
         'a: 't,
     {
         let n_spares_before = self.n_wanted_spares_present(trial);
-        let uncovered_before = trial.uncovered_guarantees();
+        let ignored = self.nodes_that_hold_no_guarantee(trial, agent);
+        let uncovered_before = without_nodes(trial, &ignored, |it| it.uncovered_guarantees());
         if let Some(node_index) = node_index {
             trial.set_in_use(node_index, false);
         }
@@ -70,7 +72,9 @@ impl<'a> GroupSizer<'a, '_> {
         if is_group_above_max {
             return Ok(());
         }
-        if self.is_needed_for_guarantees(trial, agent, &uncovered_before) {
+        let is_needed =
+            |it: &Trial<'_>| self.is_needed_for_guarantees(it, agent, &uncovered_before);
+        if without_nodes(trial, &ignored, is_needed) {
             return Err(RemovalObstacle::Guarantee);
         }
         // The agent may itself be one of the empty agents that its group keeps ready.

@@ -121,6 +121,10 @@ fn a_machine_with_gpus_does_not_stay_for_a_guarantee_of_cpus() {
     cloud.assert_rests_with(1);
     let machine = cloud.machines.values().next().unwrap();
     assert_eq!(machine.call.environment["MACHINE_GROUP"], "g");
+    // So it must not displace the machine that holds the guarantee.
+    cloud.set("gpu", json!({"min": 1}));
+    cloud.pass(200);
+    cloud.assert_rests_with(2);
 }
 
 #[test]
