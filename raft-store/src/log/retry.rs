@@ -82,12 +82,14 @@ impl Writer {
     /// Reopens the log, waits for disk space, and writes the group. `error` is the failure of the previous attempt; it
     /// is returned only if this writer has no means to reopen its engine.
     fn reopen_and_rewrite(&mut self, group: &mut WriteGroup, error: &io::Error) -> io::Result<()> {
+        self.anticipate_truncations(group);
         let recovered = self.reopen_engine(group, error)?;
+        self.wait_for_disk_space(group)?;
+        self.anticipate_truncations(group);
         // Unsynced entries are cut off and written again. If an unsynced purge has reached the disk, the log may now
         // begin after the first of them.
         let first_index_in_log = recovered.purged.map_or(0, |purged| purged.index + 1);
         let from = self.first_unsynced_index.max(first_index_in_log);
-        self.wait_for_disk_space(group)?;
         let Some(engine) = self.engine.as_deref_mut() else {
             return Err(stopped());
         };
@@ -96,6 +98,28 @@ impl Writer {
             op.execute(engine)?;
         }
         engine.sync()
+    }
+
+    /// Gives up the entries that the group truncates. A failed attempt may have removed them, so the reopened log need
+    /// not have them, and the next attempt must not append behind them.
+    fn anticipate_truncations(&mut self, group: &mut WriteGroup) {
+        let mut cut = u64::MAX;
+        for op in group.ops.iter_mut().rev() {
+            match op {
+                EngineOp::Truncate(from) => {
+                    cut = cut.min(*from);
+                    *from = cut;
+                }
+                EngineOp::Append { records, .. } => records.retain(|it| it.at.index < cut),
+                EngineOp::Vote(_) | EngineOp::Purge(_) => {}
+            }
+        }
+        if cut < u64::MAX {
+            group
+                .ops
+                .retain(|op| !matches!(op, EngineOp::Append { records, .. } if records.is_empty()));
+        }
+        self.first_unsynced_index = self.first_unsynced_index.min(cut);
     }
 
     /// Closes the engine, and opens it again as soon as the disk has space for that.

@@ -238,3 +238,69 @@ async fn while_there_is_no_room_the_core_waits_for_votes_only() {
     assert!(!watch.is_waiting_for_space());
     drop(log);
 }
+
+#[tokio::test]
+async fn a_truncation_survives_a_retry_that_fails_at_any_step() {
+    for failing_call in 1..=5 {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let free = Arc::new(std::sync::atomic::AtomicU64::new(0));
+        let (path, n_opened) = (dir.path().to_path_buf(), AtomicUsize::new(0));
+        let open = move || -> Result<(Box<dyn LogEngine>, RecoveredLog), EngineError> {
+            let (engine, recovered) = engine::open(EngineKind::Segment, &path)?;
+            // The second append fails, and then the first retry.
+            let every = match n_opened.fetch_add(1, Ordering::SeqCst) {
+                0 => 4,
+                1 => failing_call,
+                _ => usize::MAX,
+            };
+            let calls = Arc::default();
+            let engine = FullDiskEngine {
+                engine,
+                calls,
+                every,
+            };
+            Ok((Box::new(engine), recovered))
+        };
+        let (engine, recovered) = open().expect("opens");
+        let probed = Arc::clone(&free);
+        let probe = move || Ok(probed.load(Ordering::SeqCst));
+        let reopen = ReopenContext {
+            open: Box::new(open),
+            disk_monitor: DiskMonitor::with_probe(dir.path(), 0, Box::new(probe)),
+        };
+        let bounds = LogBounds {
+            cache_bytes_max: 1 << 20,
+            append_bytes_max: 1 << 20,
+        };
+        let (mut log, end) =
+            LogStore::new(engine, &recovered, bounds, Some(reopen)).expect("starts");
+        let entries = |term, indexes: std::ops::Range<u64>| -> Vec<Entry> {
+            indexes.map(|index| proposal(term, index, 10)).collect()
+        };
+        log.blocking_append(entries(1, 0..4))
+            .await
+            .expect("acknowledged");
+        let (overwritten, _result) = TypeConfig::oneshot();
+        log.append(entries(1, 4..6), IOFlushed::signal(overwritten))
+            .await
+            .expect("queued");
+        until_true("the writer waits for the full disk", || {
+            log.disk_watch().is_waiting_for_space()
+        })
+        .await;
+        log.truncate_after(Some(log_id(1, 0))).await.expect("noted");
+        let (flushed, result) = TypeConfig::oneshot();
+        log.append(entries(2, 1..3), IOFlushed::signal(flushed))
+            .await
+            .expect("queued");
+        free.store(u64::MAX, Ordering::SeqCst);
+        result.await.expect("told").expect("durable");
+        drop(log);
+        end.join();
+
+        let (engine, _) = engine::open(EngineKind::Segment, dir.path()).expect("whole");
+        let records = engine.reader().read(0..3, usize::MAX).expect("whole");
+        let terms: Vec<u64> = records.iter().map(|record| record.at.term).collect();
+        assert_eq!(terms, [1, 2, 2], "call {failing_call}");
+    }
+}
