@@ -244,7 +244,8 @@ async fn a_truncation_survives_a_retry_that_fails_at_any_step() {
     for failing_call in 1..=5 {
         let dir = tempfile::tempdir().expect("temporary directory");
         let free = Arc::new(std::sync::atomic::AtomicU64::new(0));
-        let (path, n_opened) = (dir.path().to_path_buf(), AtomicUsize::new(0));
+        let path = dir.path().to_path_buf();
+        let n_opened = AtomicUsize::new(0);
         let open = move || -> Result<(Box<dyn LogEngine>, RecoveredLog), EngineError> {
             let (engine, recovered) = engine::open(EngineKind::Segment, &path)?;
             // The second append fails, and then the first retry.
