@@ -5,14 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use http::Uri;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use regency_runtime::net::{self, from_tokio};
-use regency_tls::{Connector, Mode, Stream};
+use regency_tls::{Connector, Stream};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
-use tower::ServiceExt as _;
 
 /// Timeout for a ping on a connection that may carry large messages. The ping or its answer waits behind the socket's
 /// buffer, and other bytes do not extend the wait (`maybe_timeout` in hyper's `src/proto/h2/ping.rs`).
@@ -79,21 +77,14 @@ pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, Add
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .tcp_nodelay(true);
-    let needs_own_connector = settings.connector.mode() != Mode::Off
-        || settings.socket.is_some()
-        || regency_runtime::simulated();
-    if needs_own_connector {
-        let settings = settings.clone();
-        let connector = tower::service_fn(move |uri| {
-            // Spawned, because a handshake must continue after the call that started it has timed out, and a channel is
-            // polled only while a call waits (`poll_next_msg` in tower's `src/buffer/worker.rs`).
-            let connecting = tokio::spawn(connect(uri, settings.clone()));
-            async { connecting.await? }
-        });
-        return Ok(endpoint.connect_with_connector_lazy(connector));
-    }
-    let endpoint = endpoint.connect_timeout(settings.connect_timeout);
-    Ok(endpoint.connect_lazy())
+    let settings = settings.clone();
+    let connector = tower::service_fn(move |uri| {
+        // Spawned, because a handshake must continue after the call that started it has timed out, and a channel is
+        // polled only while a call waits (`poll_next_msg` in tower's `src/buffer/worker.rs`).
+        let connecting = tokio::spawn(connect(uri, settings.clone()));
+        async { connecting.await? }
+    });
+    Ok(endpoint.connect_with_connector_lazy(connector))
 }
 
 pub(crate) fn endpoint(address: &str) -> Result<Endpoint, AddressError> {
@@ -108,30 +99,23 @@ pub(crate) fn endpoint(address: &str) -> Result<Endpoint, AddressError> {
 /// own timeout: a master to which all agents reconnect at the same time is busy, not down.
 pub(crate) async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<TokioIo<Stream>> {
     let address = uri.authority().map_or("", |authority| authority.as_str());
-    let dial = || connect_tcp(&uri, address, &settings);
+    let dial = || connect_tcp(address, &settings);
     let stream = settings.connector.connect(address, dial).await?;
     Ok(TokioIo::new(stream))
 }
 
-/// `address` is the "host:port" of `uri`.
-async fn connect_tcp(
-    uri: &Uri,
-    address: &str,
-    settings: &ChannelSettings,
-) -> io::Result<net::TcpStream> {
+async fn connect_tcp(address: &str, settings: &ChannelSettings) -> io::Result<net::TcpStream> {
     if regency_runtime::simulated() {
         return timeout(settings.connect_timeout, net::TcpStream::connect(address)).await?;
     }
-    if let Some(socket) = settings.socket {
-        let stream = timeout(settings.connect_timeout, TcpStream::connect(socket)).await??;
-        stream.set_nodelay(true)?;
-        return Ok(from_tokio(stream));
-    }
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(settings.connect_timeout));
-    let stream = connector.oneshot(uri.clone()).await;
-    Ok(from_tokio(stream.map_err(io::Error::other)?.into_inner()))
+    let sockets = match settings.socket {
+        Some(socket) => vec![socket],
+        None => regency_runtime::names::resolve(address).await?,
+    };
+    let stream = timeout(settings.connect_timeout, TcpStream::connect(&*sockets)).await??;
+    regency_runtime::names::note_connected(address, stream.peer_addr()?);
+    stream.set_nodelay(true)?;
+    Ok(from_tokio(stream))
 }
 
 /// Makes a connection to `address` ("host:port") and closes it again.
@@ -139,7 +123,9 @@ async fn connect_tcp(
 /// # Errors
 /// When no connection can be made.
 pub async fn probe_port(address: &str) -> io::Result<()> {
-    net::TcpStream::connect(address).await.map(drop)
+    connect_tcp(address, &ChannelSettings::default())
+        .await
+        .map(drop)
 }
 
 fn check_address(address: &str) -> Result<(), AddressError> {

@@ -12,6 +12,7 @@ pub mod files;
 pub mod huge_pages;
 pub mod ids;
 pub mod memory;
+pub mod names;
 pub mod net;
 pub mod shutdown;
 pub mod simulation;
