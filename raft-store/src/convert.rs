@@ -239,8 +239,10 @@ pub(crate) fn append_to_proto(
     request: &AppendEntriesRequest<TypeConfig>,
     envelope: Option<proto::Envelope>,
     timing_level: u32,
+    has_stepped_down: bool,
 ) -> proto::AppendRequest {
     proto::AppendRequest {
+        has_stepped_down,
         accepts_receipts: true,
         timing_level,
         envelope,
@@ -455,7 +457,7 @@ mod tests {
             ],
             leader_commit: None,
         };
-        let back = append_from_proto(append_to_proto(&request, None, 0)).expect("valid");
+        let back = append_from_proto(append_to_proto(&request, None, 0, false)).expect("valid");
         assert_eq!(back.vote, request.vote);
         assert_eq!(back.prev_log_id, request.prev_log_id);
         assert_eq!(back.entries, request.entries);

@@ -120,6 +120,8 @@ pub(crate) struct LeaderContact {
     last_contact_us: AtomicU64,
     /// See [`Self::take_longest_gap`].
     longest_gap_us: AtomicU64,
+    /// The term of the leader, if its last message said that it has stepped down; otherwise 0.
+    stepped_down_term: AtomicU64,
     /// Whether the idle connection to the leader is open, whose break reveals the leader's death.
     is_connection_watched: AtomicBool,
     loss: Mutex<Option<LeaderLoss>>,
@@ -153,6 +155,7 @@ impl LeaderContact {
             origin: Instant::now(),
             last_contact_us: AtomicU64::new(0),
             longest_gap_us: AtomicU64::new(0),
+            stepped_down_term: AtomicU64::new(0),
             is_connection_watched: AtomicBool::new(false),
             loss: Mutex::default(),
             freshness: Mutex::default(),
@@ -218,6 +221,16 @@ impl LeaderContact {
         freshness.at.map(|at| at.elapsed())
     }
 
+    /// Records what the leader of `term` says about itself in a message, before that counts as contact.
+    pub(crate) fn note_leader_phase(&self, term: u64, has_stepped_down: bool) {
+        let term = if has_stepped_down { term } else { 0 };
+        self.stepped_down_term.store(term, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_leader_stepped_down(&self, term: u64) -> bool {
+        self.stepped_down_term.load(Ordering::Relaxed) == term
+    }
+
     pub(crate) fn note_contact(&self) {
         self.note_contact_at(self.origin.elapsed());
     }
@@ -226,8 +239,11 @@ impl LeaderContact {
         let us = u64::try_from(since_origin.as_micros()).unwrap_or(u64::MAX);
         // At least 1 is stored, because 0 means never.
         let previous_us = self.last_contact_us.swap(us.max(1), Ordering::Relaxed);
-        self.longest_gap_us
-            .fetch_max(us.saturating_sub(previous_us), Ordering::Relaxed);
+        // The pauses of a leader that has stepped down are deliberate, and no sign of overload.
+        if self.stepped_down_term.load(Ordering::Relaxed) == 0 {
+            self.longest_gap_us
+                .fetch_max(us.saturating_sub(previous_us), Ordering::Relaxed);
+        }
     }
 
     /// Returns the longest time between two consecutive contacts, of those that ended since the last call.
@@ -280,6 +296,17 @@ mod tests {
             }
             assert_eq!(contact.take_longest_gap(), Duration::from_millis(gap_ms));
         }
+    }
+
+    #[test]
+    fn the_silence_of_a_leader_that_has_stepped_down_is_no_gap() {
+        let contact = LeaderContact::new();
+        for (arrival_ms, has_stepped_down) in [(50, false), (950, true), (1000, false)] {
+            contact.note_leader_phase(3, has_stepped_down);
+            contact.note_contact_at(Duration::from_millis(arrival_ms));
+            assert_eq!(contact.has_leader_stepped_down(3), has_stepped_down);
+        }
+        assert_eq!(contact.take_longest_gap(), Duration::from_millis(50));
     }
 
     #[test]

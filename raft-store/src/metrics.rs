@@ -104,6 +104,8 @@ regency_telemetry::catalogue! {
     /// that followed, `replaced` if another master was elected.
     SILENT_LEADERS = "regency_raft_silent_leaders_total", Counter, Process,
         [OUTCOME => ["responded", "returned", "replaced", "undecided"]];
+    /// Times that this master fell silent as leader, because a majority answered it but stored no entry.
+    GAVE_WAY = "regency_raft_leader_gave_way_total", Counter, Process;
     /// 1 while that member runs with another timing than this master.
     TIMING_DIFFERS = "regency_raft_timing_differs", Gauge, Process, [PEER];
     /// The greatest election timeout in force; more than configured under overload.
@@ -461,6 +463,10 @@ pub(crate) fn halted() {
 
 pub(crate) fn fast_election(outcome: &'static str) {
     counter!(FAST_ELECTIONS, OUTCOME => outcome).increment(1);
+}
+
+pub(crate) fn gave_way() {
+    counter!(GAVE_WAY).increment(1);
 }
 
 pub(crate) fn silent_leader(outcome: &'static str) {

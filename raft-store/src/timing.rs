@@ -18,6 +18,8 @@ const HEARTBEAT_MIN: Duration = Duration::from_millis(5);
 const ELECTION_MAX: Duration = Duration::from_secs(60);
 /// Minimum time before a leadership transfer is reported to an operator as failed.
 const HAND_OVER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+/// No timing makes a member count as stalled sooner: TCP and disks recover from shorter troubles by themselves.
+const STALL_MAX_LEAST: Duration = Duration::from_secs(3);
 /// Minimum number of heartbeats per minimum election timeout: one may be lost or late.
 const HEARTBEATS_MIN: u32 = 2;
 /// Each stretch level multiplies the silence timeout by this. The election timeouts only double, so a fast election
@@ -282,9 +284,14 @@ impl Timing {
         lease + self.election_min
     }
 
-    /// For how long a leader without a majority pauses its heartbeats: enough for an election.
-    pub(crate) fn heartbeat_pause_without_quorum(&self) -> Duration {
+    /// Returns how long a leader that has stepped down looks for a majority between two silences.
+    pub(crate) fn contact_time(&self) -> Duration {
         self.election_max * 2
+    }
+
+    /// Returns how long a member may lack an entry without progress before it counts as stalled.
+    pub(crate) fn stall_max(&self) -> Duration {
+        (self.election_max * 10).max(STALL_MAX_LEAST)
     }
 
     /// Returns how long a silent leader still counts as the leader.

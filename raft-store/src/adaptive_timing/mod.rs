@@ -95,11 +95,35 @@ impl AdaptiveTiming {
 
     /// The longest timing among this master and its followers.
     pub(crate) fn longest_among_members(&self) -> Timing {
+        self.configured
+            .stretched(self.highest_level_among_members())
+    }
+
+    fn highest_level_among_members(&self) -> u32 {
         let levels = self.lock();
-        let level = levels
+        levels
             .follower_levels()
-            .fold(levels.vote_stretch().level, u32::max);
-        self.configured.stretched(level)
+            .fold(levels.vote_stretch().level, u32::max)
+    }
+
+    /// Returns how long a leader must be silent for the slowest member to replace it: that member's lease or silence
+    /// timeout, its election timeout, and as much again for the election.
+    pub(crate) fn time_to_elect(&self) -> Duration {
+        let level = self.highest_level_among_members();
+        let election_max = self.configured.stretched(level).election_max;
+        let n_agents = self.n_agents.load(Ordering::Relaxed);
+        let silence_timeout = self.configured.silence_timeout(level, n_agents);
+        election_max.max(silence_timeout.unwrap_or_default()) + election_max * 2
+    }
+
+    /// See [`Timing::stall_max`].
+    pub(crate) fn stall_max(&self) -> Duration {
+        self.for_log_syncs().stall_max()
+    }
+
+    /// Returns the median round trip within which a majority answers this master.
+    pub(crate) fn round_trip_to_majority(&self) -> Option<Duration> {
+        self.lock().round_trips.median_to_majority()
     }
 
     /// See [`Timing::silence_timeout`].

@@ -1,11 +1,12 @@
-//! Access to the members' process reports (clocks, notices), and detection of one-way network links.
+//! Access to the members' reports (clocks, notices, links) and progress, and detection of one-way network links.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use regency_types::NodeId;
 
 use super::handle::Consensus;
-use crate::network::ProcessReport;
+use crate::network::{MemberReport, ProcessReport};
 
 /// A link counts as one-way after this long. A master that has just started or died looks one-way for less.
 const ONE_WAY_AFTER: Duration = Duration::from_secs(3);
@@ -24,6 +25,29 @@ impl Consensus {
         } else {
             self.peer_statuses().process_report(node)
         }
+    }
+
+    /// A member's report on its links and disk; `None` if it does not respond, or its release makes none.
+    #[must_use]
+    pub fn member_report(&self, node: NodeId) -> Option<MemberReport> {
+        if node == self.node() {
+            Some(
+                self.peer_statuses()
+                    .own_member_report(self.inner.gate.vitals()),
+            )
+        } else {
+            self.peer_statuses().member_report(node)
+        }
+    }
+
+    /// A sentence for each name of a member whose lookups fail or are slow on this master.
+    #[must_use]
+    pub fn name_lookup_faults(&self) -> BTreeSet<String> {
+        self.peers().lookup_faults()
+    }
+
+    pub(crate) fn is_stalled(&self, node: NodeId) -> bool {
+        self.peers().progress.is_stalled(node, &self.inner.timing)
     }
 
     /// The leader, with its address for clients, if its link to this master is one-way: it answers this master's status

@@ -59,9 +59,12 @@ impl Consensus {
         if !serves_as_leader {
             return Ok(());
         }
-        let Some(target) =
-            transfer_target(&inner.raft, &inner.peer_statuses, &self.timing_in_force())
-        else {
+        let Some(target) = transfer_target(
+            &inner.raft,
+            &inner.peers,
+            &inner.peer_statuses,
+            &inner.timing,
+        ) else {
             return Ok(());
         };
         let timeout = self.vote_timing().shutdown_transfer_timeout();
@@ -87,8 +90,9 @@ impl Consensus {
             return Ok(());
         }
         let halted = |_| TransferError::Halted(self.halt_reason());
-        // The transfer message tells the other masters whether this leader leaves because of its disk.
-        inner.peers.set_leaves_because_of_disk(false);
+        let vote = inner.raft.server_metrics().borrow_watched().vote;
+        let because_of_disk = false;
+        inner.peers.note_transfer(vote, because_of_disk);
         inner
             .raft
             .trigger()

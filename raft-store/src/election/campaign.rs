@@ -27,7 +27,7 @@ pub(super) struct FollowedLeader {
     pub(super) node: NodeId,
     pub(super) info: MemberInfo,
     pub(super) address: String,
-    /// Number of voters with a lower node id that campaign before this one.
+    /// Number of voters that campaign before this one: those with a lower node id, or all if this one has given way.
     rank: u32,
 }
 
@@ -71,7 +71,8 @@ impl FastCampaign {
             return None;
         }
         let info = membership.get_node(&leader)?;
-        let campaigns_earlier = |voter: &u64| *voter < own && *voter != leader;
+        let goes_last = self.networks.peers.contact_gate.has_given_way();
+        let campaigns_earlier = |voter: &u64| (*voter < own || goes_last) && *voter != leader;
         Some(FollowedLeader {
             vote: server.vote,
             node: NodeId(leader),

@@ -6,6 +6,8 @@
 mod campaign;
 mod connection_watch;
 mod evidence;
+mod failed_transfer;
+mod leader_probe;
 mod lockout;
 mod pre_vote;
 mod silence;

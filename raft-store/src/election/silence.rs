@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
-/// The probe gets the silence timeout divided by this.
-const PROBE_TIMEOUT_DIVISOR: u32 = 4;
+/// The part of the silence timeout that the probe gets.
+pub(super) fn probe_timeout(silence_timeout: Duration) -> Duration {
+    silence_timeout / 4
+}
 
 /// The next step against a silent leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +45,13 @@ impl Silence {
         self.duration += listened;
     }
 
+    /// Gives the probe its whole time again: until now, it could not reach the leader.
+    pub(super) fn note_link_returned(&mut self) {
+        if let SilencePhase::Probing(sent) = &mut self.phase {
+            *sent = self.duration;
+        }
+    }
+
     pub(super) fn note_probe_response(&mut self) {
         self.phase = SilencePhase::Alive;
     }
@@ -53,7 +62,7 @@ impl Silence {
 
     /// Returns the time until the next action, if one is left.
     pub(super) fn remaining(&self, timeout: Duration) -> Option<Duration> {
-        let probe_timeout = timeout / PROBE_TIMEOUT_DIVISOR;
+        let probe_timeout = probe_timeout(timeout);
         let due = match self.phase {
             SilencePhase::Listening => timeout - probe_timeout,
             SilencePhase::Probing(sent) => timeout.max(sent + probe_timeout),
@@ -93,6 +102,16 @@ mod tests {
             let actions = [149, overshoot_ms, 49, 1, 1000].map(|ms| listen(&mut silence, ms));
             assert_eq!(actions, [None, Some(Probe), None, Some(Campaign), None]);
         }
+    }
+
+    #[test]
+    fn a_probe_whose_link_returns_gets_its_time_from_then() {
+        let mut silence = Silence::default();
+        assert_eq!(listen(&mut silence, 150), Some(Probe));
+        assert_eq!(listen(&mut silence, 45), None);
+        silence.note_link_returned();
+        let actions = [49, 1].map(|ms| listen(&mut silence, ms));
+        assert_eq!(actions, [None, Some(Campaign)]);
     }
 
     #[test]

@@ -22,16 +22,18 @@ use std::time::{Duration, Instant};
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 
 use super::campaign::{CampaignOutcome, FastCampaign, FollowedLeader};
 use super::evidence::FailureEvidence;
+use super::failed_transfer::TransferWait;
+use super::leader_probe::{ProbeEvent, spawn_probe};
 use super::pre_vote::would_win;
-use super::silence::{Silence, SilenceAction};
+use super::silence::{Silence, SilenceAction, probe_timeout};
 use crate::adaptive_timing::{AdaptiveTiming, StretchCause};
 use crate::leadership::LeaderContact;
 use crate::metrics;
-use crate::network::{PeerNetworks, identify};
+use crate::network::PeerNetworks;
 use crate::state::Raft;
 use crate::types::Vote;
 
@@ -75,6 +77,7 @@ pub(crate) struct ElectionTimer {
     timing: Arc<AdaptiveTiming>,
     fast_campaign: Arc<FastCampaign>,
     wait: ElectionWait,
+    transfer_wait: TransferWait,
     /// The number of terms in a row that ended before their leader made contact.
     failed_campaigns: u32,
 }
@@ -91,7 +94,7 @@ struct ElectionWait {
     awake_silence: Duration,
     /// The silence that counts towards a fast election: the sum of the ticks' `listened` times.
     listened_silence: Silence,
-    probe_response: Option<oneshot::Receiver<()>>,
+    probe_events: Option<mpsc::UnboundedReceiver<ProbeEvent>>,
     /// The value of `awake_silence` when the last ordinary campaign began.
     campaigned_at: Option<Duration>,
     /// Position of the next timeout between the minimum and the maximum, from 0 to 1.
@@ -114,6 +117,7 @@ impl ElectionTimer {
             evidence,
             fast_campaign,
             wait: ElectionWait::default(),
+            transfer_wait: TransferWait::default(),
             failed_campaigns: 0,
         }
     }
@@ -128,6 +132,8 @@ impl ElectionTimer {
         } = self.voter_status();
         if state == ServerState::Leader {
             self.reset_while_leading();
+            self.transfer_wait
+                .tick(&self.raft, &self.networks, vote, tick.awake);
             return None;
         }
         self.update_wait(vote, tick);
@@ -200,7 +206,7 @@ impl ElectionTimer {
         };
         self.wait.awake_silence += new_silence.awake;
         self.wait.listened_silence.extend(new_silence.listened);
-        self.poll_probe_response();
+        self.poll_probe();
         self.evidence.set_leader_silence(self.wait.awake_silence);
     }
 
@@ -236,16 +242,19 @@ impl ElectionTimer {
             .note_late_heartbeat(delay, StretchCause::LateLeader);
     }
 
-    /// Records the leader's response to the probe, if it has arrived.
-    fn poll_probe_response(&mut self) {
-        let Some(response) = &mut self.wait.probe_response else {
+    /// Records what the probe has found since the last tick.
+    fn poll_probe(&mut self) {
+        let Some(events) = &mut self.wait.probe_events else {
             return;
         };
-        let has_arrived = response.try_recv().is_ok();
-        if has_arrived {
-            self.wait.probe_response = None;
-            metrics::silent_leader("responded");
-            self.wait.listened_silence.note_probe_response();
+        while let Ok(event) = events.try_recv() {
+            match event {
+                ProbeEvent::LinkReturned => self.wait.listened_silence.note_link_returned(),
+                ProbeEvent::Responded => {
+                    metrics::silent_leader("responded");
+                    self.wait.listened_silence.note_probe_response();
+                }
+            }
         }
     }
 
@@ -276,30 +285,15 @@ impl ElectionTimer {
             && self.wait.vote == Some(leader.vote)
         {
             match action {
-                SilenceAction::Probe => self.wait.probe_response = Some(self.spawn_probe(leader)),
+                SilenceAction::Probe => {
+                    let events =
+                        spawn_probe(&self.networks, leader.address, probe_timeout(timeout));
+                    self.wait.probe_events = Some(events);
+                }
                 SilenceAction::Campaign => self.spawn_fast_election(leader, last_contact),
             }
         }
         self.wait.listened_silence.remaining(timeout)
-    }
-
-    /// Asks the leader for its identity. Its replication thread answers that, in every release, on a connection that
-    /// carries no heartbeats.
-    fn spawn_probe(&self, leader: FollowedLeader) -> oneshot::Receiver<()> {
-        let (sender, response) = oneshot::channel();
-        let peers = Arc::clone(&self.networks.peers);
-        let own = self.networks.gate.identity().member();
-        let timeout = self.timing.configured().ceiling().election_max;
-        regency_runtime::spawn(async move {
-            if identify(&peers, own, &leader.address, timeout)
-                .await
-                .is_ok()
-            {
-                // The receiver is gone if the silence has ended.
-                let _ = sender.send(());
-            }
-        });
-        response
     }
 
     /// Starts a fast election against `leader` in the background.
@@ -336,6 +330,12 @@ impl ElectionTimer {
             Duration::ZERO
         };
         let spread = (timing.election_max - timing.election_min).mul_f64(self.wait.jitter);
+        let head_start_of_others = if self.networks.peers.contact_gate.has_given_way() {
+            timing.election_max
+        } else {
+            Duration::ZERO
+        };
+        let first_timeout_start = first_timeout_start + head_start_of_others;
         let timeout_start = self.wait.campaigned_at.unwrap_or(first_timeout_start);
         timeout_start + timing.election_min + spread
     }

@@ -102,7 +102,7 @@ impl Vitals {
         self.is_leading() && !self.has_stepped_down.load(Ordering::Acquire)
     }
 
-    pub(super) fn timing(&self) -> &AdaptiveTiming {
+    pub(crate) fn timing(&self) -> &AdaptiveTiming {
         &self.timing
     }
 
@@ -184,6 +184,10 @@ pub struct ServingGate {
 impl ServingGate {
     pub(crate) fn new(vitals: Arc<Vitals>, in_session: watch::Receiver<bool>) -> Self {
         Self { vitals, in_session }
+    }
+
+    pub(crate) fn vitals(&self) -> &Vitals {
+        &self.vitals
     }
 
     /// Whether the gate is open right now. Never blocks, and depends on no other task.

@@ -3,6 +3,7 @@
 mod begin_term;
 mod config_mismatches;
 mod heartbeats;
+mod liveness;
 mod new_cluster;
 mod peer_probe;
 mod peer_status;
@@ -10,12 +11,14 @@ mod proposal;
 mod quorum_disk_full;
 mod read_index;
 mod session;
+mod step_down;
 mod takeover;
 mod term;
 mod transfer_target;
 
 pub(crate) use self::config_mismatches::ConfigMismatches;
 pub(crate) use self::heartbeats::Heartbeats;
+pub(crate) use self::liveness::LeaderLiveness;
 pub(crate) use self::peer_probe::{PeerProbe, timing_from_proto, timing_to_proto};
 pub(crate) use self::peer_status::{PeerStatus, PeerStatuses};
 pub(crate) use self::proposal::{WriteError, classify_write_result, write};

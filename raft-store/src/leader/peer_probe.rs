@@ -132,6 +132,9 @@ impl PeerProbe {
     async fn probe_all(&self) {
         let others = self.other_members();
         self.forget_former_members(&others);
+        let peers = &self.networks.peers;
+        let address = |(member, info): (&Member, _)| peers.raft_address(member.node, info);
+        peers.keep_names(others.iter().map(address));
         let probes = others
             .iter()
             .map(|(member, info)| self.probe_and_record(*member, info));
@@ -167,7 +170,6 @@ impl PeerProbe {
         if !self.leads() {
             let peers = &self.networks.peers;
             let address = peers.raft_address(member.node, info);
-            // Opens the connections for a campaign now, so that a failover waits for no handshake.
             connect_ahead(peers, self.own, member.node, &address, PROBE_TIMEOUT).await;
         }
     }
@@ -218,11 +220,14 @@ impl PeerProbe {
         member: Member,
         address: &str,
     ) -> Result<proto::IdentifyResponse, RequestError> {
+        let peers = &self.networks.peers;
         let sent_at = Instant::now();
-        let response = identify(&self.networks.peers, self.own, address, PROBE_TIMEOUT).await?;
-        let directories = &self.networks.peers.directories;
-        directories.note_response(member.node, &response);
-        verify_responder(member, &response)?;
+        let response = identify(peers, self.own, address, PROBE_TIMEOUT).await;
+        let response = response.inspect_err(|_| peers.note_verification(address, false))?;
+        peers.directories.note_response(member.node, &response);
+        let verified = verify_responder(member, &response);
+        peers.note_verification(address, verified.is_ok());
+        verified.inspect_err(|_| peers.drop_misdirected_channels(address, member.node))?;
         self.record_round_trip(member.node, address, sent_at.elapsed());
         Ok(response)
     }

@@ -12,7 +12,8 @@ use super::quorum_disk_full::QuorumDiskFull;
 use crate::convert;
 use crate::disk::{DiskMonitor, DiskSpace, DiskSpaceLevel};
 use crate::feature_level::BuildVersion;
-use crate::network::{MisconfiguredPeer, ProcessReport};
+use crate::health::Vitals;
+use crate::network::{MemberReport, MisconfiguredPeer, ProcessReport};
 
 /// A status older than this counts as unknown.
 const STATUS_TTL: Duration = Duration::from_secs(5);
@@ -28,6 +29,7 @@ pub(crate) struct PeerStatus {
     /// Members that this member does not reach at the address in its `--peers`.
     pub(crate) wrong_peers: Vec<MisconfiguredPeer>,
     report: Option<ProcessReport>,
+    member_report: Option<MemberReport>,
     /// Whether it leads and serves.
     serves: bool,
     pub(crate) received_at: Instant,
@@ -48,6 +50,10 @@ impl PeerStatus {
                 .map(MisconfiguredPeer::from_proto)
                 .collect(),
             report: ProcessReport::from_response(response),
+            member_report: response
+                .member_report
+                .as_ref()
+                .map(MemberReport::from_proto),
             serves: response.serves == Some(true),
             received_at: Instant::now(),
         }
@@ -144,6 +150,21 @@ impl PeerStatuses {
                 .report?
                 .with_clock_advanced(status.received_at.elapsed()),
         )
+    }
+
+    /// Returns another member's recent report; `None` also if its release makes none.
+    pub(crate) fn member_report(&self, node: NodeId) -> Option<MemberReport> {
+        self.recent_status(node)?.member_report
+    }
+
+    /// Returns this master's report.
+    pub(crate) fn own_member_report(&self, vitals: &Vitals) -> MemberReport {
+        let missed = self.missed.read().unwrap_or_else(PoisonError::into_inner);
+        MemberReport {
+            unreached: missed.keys().copied().collect(),
+            round_trip_to_majority: vitals.timing().round_trip_to_majority(),
+            log_write: vitals.disk_stall(),
+        }
     }
 
     /// Whether another member reports that it leads and serves, and still responds.
@@ -288,6 +309,7 @@ mod tests {
         };
         let status = PeerStatus {
             report: None,
+            member_report: None,
             serves: false,
             disk_space: Some(disk_space),
             build_version: program(u32::try_from(node).expect("small")),

@@ -298,6 +298,7 @@ impl TermTask {
         } else if let Some(node) = view.leader.map(NodeId)
             && node != own
             && self.has_recent_leader_contact()
+            && !self.contact.has_leader_stepped_down(view.term)
         {
             (Role::Follower, Some(node))
         } else {

@@ -7,6 +7,8 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_types::NodeId;
 
 use super::peer_status::PeerStatuses;
+use crate::adaptive_timing::AdaptiveTiming;
+use crate::network::Peers;
 use crate::state::Raft;
 use crate::timing::Timing;
 
@@ -21,19 +23,22 @@ struct TransferCandidate {
     index: u64,
 }
 
-/// The voter to transfer leadership to; as leader only. `None` if no voter responds: a leader that transfers to a dead
-/// one accepts no writes and sends no heartbeats until another master is elected.
+/// The voter to transfer leadership to; as leader only. `None` if no voter responds and makes progress: a leader that
+/// transfers to another one accepts no writes and sends no heartbeats until the next election.
 pub(crate) fn transfer_target(
     raft: &Raft,
+    peers: &Peers,
     peer_statuses: &PeerStatuses,
-    timing: &Timing,
+    timing: &AdaptiveTiming,
 ) -> Option<NodeId> {
     let own = peer_statuses.own();
     let metrics = raft.metrics().borrow_watched().clone();
     let replication = metrics.replication.as_ref()?;
     let heartbeat = metrics.heartbeat.as_ref()?;
     let membership = metrics.membership_config.membership();
-    let others = membership.voter_ids().filter(|voter| *voter != own.0);
+    let others = membership
+        .voter_ids()
+        .filter(|voter| *voter != own.0 && !peers.progress.is_stalled(NodeId(*voter), timing));
     let candidates = others.filter_map(|voter| {
         let last_response = (*heartbeat.get(&voter)?)?;
         Some(TransferCandidate {
@@ -43,7 +48,7 @@ pub(crate) fn transfer_target(
             index: replication.get(&voter)?.as_ref()?.index,
         })
     });
-    best(candidates, timing)
+    best(candidates, &timing.in_force())
 }
 
 /// Whether a follower has entries on its disk that this leader has not. The library's progress of replication

@@ -75,7 +75,13 @@ impl Consensus {
                 && remaining_voters.contains(&member.node)
         });
         candidates
-            .min_by_key(|member| (member.lag_entries.unwrap_or(u64::MAX), member.node))
+            .min_by_key(|member| {
+                (
+                    !member.has_caught_up,
+                    member.lag_entries.unwrap_or(u64::MAX),
+                    member.node,
+                )
+            })
             .map(|member| member.node)
             .ok_or(MemberError::NoTransferTarget(own))
     }

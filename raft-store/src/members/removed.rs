@@ -61,7 +61,7 @@ impl Consensus {
             tick.tick().await;
             let has_leader = self
                 .last_leader_contact()
-                .is_some_and(|age| age < self.timing().heartbeat_pause_without_quorum());
+                .is_some_and(|age| age < self.timing().election_max * 2);
             if has_leader {
                 continue;
             }

@@ -49,6 +49,8 @@ pub struct MemberView {
     pub alive: Option<bool>,
     /// As leader: how many entries it is behind.
     pub lag_entries: Option<u64>,
+    /// As leader: see [`MemberState::has_caught_up`].
+    pub has_caught_up: bool,
     /// As leader: how long ago it answered. `None` also when it never did since this master leads.
     pub last_contact: Option<Duration>,
     /// As leader: the fault that keeps it from replicating.
@@ -64,6 +66,7 @@ impl Members {
             voter: member.voter,
             alive: member.alive.unwrap_or(false),
             lag_entries: member.lag_entries,
+            has_caught_up: member.has_caught_up,
             fault: member.fault,
         };
         self.members.iter().map(to_state).collect()
@@ -85,6 +88,13 @@ impl Members {
 fn time_since_response(metrics: &RaftMetrics<TypeConfig>, node: u64) -> Option<Duration> {
     let last_response = *metrics.heartbeat.as_ref()?.get(&node)?;
     last_response.map(|at| at.elapsed())
+}
+
+/// Whether a member is known to have the entry that set the membership. A young cluster has so few entries that their
+/// number does not tell a learner without any from one that keeps up.
+fn has_membership_entry(metrics: &RaftMetrics<TypeConfig>, node: u64) -> bool {
+    let last_replicated = metrics.replication.as_ref().and_then(|all| all.get(&node));
+    last_replicated.is_some_and(|last| last >= metrics.membership_config.log_id())
 }
 
 /// The number of this master's entries that a member is not known to have; `None` if this master does not lead.
@@ -111,6 +121,7 @@ impl Consensus {
     /// Returns the members, and the log entry that set this membership, on which a change must be based.
     pub(super) fn members_with_log_id(&self) -> (Members, Option<LogId>) {
         let silence_max = self.autopilot_config().silence_max(&self.timing_in_force());
+        let storing_pause_max = self.vote_timing().election_max;
         let own = self.node();
         let former = self.state().get().removed_members.clone();
         // Cloned, because a borrow would block openraft's next update of its metrics.
@@ -141,6 +152,8 @@ impl Consensus {
                 promote: info.promote,
                 alive: leads.then_some(is_alive),
                 lag_entries: if is_this_leader { Some(0) } else { lag },
+                has_caught_up: has_membership_entry(&metrics, *node)
+                    && self.peers().progress.stall(NodeId(*node)) <= storing_pause_max,
                 last_contact,
                 fault: self.fault(*node, info, is_alive).filter(|_| leads),
             }
@@ -179,7 +192,9 @@ impl Consensus {
         if self.peers().high_water.rollback_of(member).is_some() {
             return Some(MemberFault::RolledBack);
         }
-        let is_full = self.peer_statuses().is_disk_full(member.node);
-        is_full.then_some(MemberFault::DiskFull)
+        if self.peer_statuses().is_disk_full(member.node) {
+            return Some(MemberFault::DiskFull);
+        }
+        (is_alive && self.is_stalled(member.node)).then_some(MemberFault::Stalled)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The timeout counts silence, not whole messages: while a large request arrives, the follower sends receipts.
 //!
-//! Two things delay a request. One without entries is *held* briefly, because a following request makes it unnecessary.
+//! Besides the contact gate, two things delay a request. One without entries is *held* briefly, because a following request makes it unnecessary.
 //! A follower that is not needed for the majority is *paced*: a pause follows each request with few entries.
 
 #![allow(
@@ -27,6 +27,7 @@ use tonic::{Status, Streaming};
 
 use super::append_pacing::RoundTrip;
 use super::client::{AppendOutcome, PeerNetwork, RpcError, rolled_back_error};
+use super::contact_gate::GatePassage;
 use super::peers::ChannelPurpose;
 use crate::convert;
 use crate::types::{TypeConfig, Vote};
@@ -47,7 +48,15 @@ impl PeerNetwork {
             return Ok(None);
         };
         let vote = first.vote;
-        let first = convert::append_to_proto(&first, Some(self.envelope()?), self.timing.level());
+        let mut gate = self.peers.contact_gate.passage(vote);
+        gate.wait_until_open().await;
+        let envelope = Some(self.envelope()?);
+        let first = convert::append_to_proto(
+            &first,
+            envelope,
+            self.timing.level(),
+            gate.has_stepped_down(),
+        );
         let mut client = self.client(self.purpose)?;
         // Two requests may exceed the in-flight limit: the empty one from `opener`, and a held one.
         let (outgoing, body) = mpsc::channel(APPENDS_IN_FLIGHT_MAX + 2);
@@ -79,6 +88,7 @@ impl PeerNetwork {
         Ok(Some(AppendPipeline {
             network: self,
             vote,
+            gate,
             input: has_more.then_some(input),
             outgoing,
             responses,
@@ -114,6 +124,7 @@ pub(super) struct AppendPipeline<'s, S> {
     network: &'s PeerNetwork,
     /// The vote of the leader that sends the requests.
     vote: Vote,
+    gate: GatePassage,
     /// The requests from openraft; `None` after the last one.
     input: Option<S>,
     /// `None` once everything was sent.
@@ -146,7 +157,9 @@ where
     pub(super) async fn next(&mut self) -> Option<AppendOutcome> {
         loop {
             let paced_until = self.paced_until;
-            let may_send = self.input.is_some()
+            let is_gate_open = self.gate.is_open();
+            let may_send = is_gate_open
+                && self.input.is_some()
                 && self.in_flight < APPENDS_IN_FLIGHT_MAX
                 && paced_until.is_none();
             let held_until = self.held_request.as_ref().map(|held| held.until);
@@ -158,7 +171,8 @@ where
                     Ok(Some(response)) if self.is_interim(&response) => self.note_interim(&response),
                     response => return self.handle_response(response),
                 },
-                () = sleep_until(held_until), if held_until.is_some() => self.send_held(),
+                () = sleep_until(held_until), if is_gate_open && held_until.is_some() => self.send_held(),
+                () = self.gate.changed() => {}
                 () = sleep_until(paced_until), if paced_until.is_some() => self.paced_until = None,
                 // Checks for a stall several times per timeout.
                 () = tokio::time::sleep(self.network.append_timeout() / 6), if is_waiting => {
@@ -218,6 +232,15 @@ where
         self.last_progress = Instant::now();
         if matches!(response.result, Some(ResponseKind::Matched(_))) {
             self.awaits_opener_response = false;
+        } else {
+            self.note_step();
+        }
+    }
+
+    fn note_step(&self) {
+        let network = self.network;
+        if network.purpose == ChannelPurpose::Entries {
+            network.peers.progress.note_step(network.target.node);
         }
     }
 
@@ -253,7 +276,8 @@ where
         }
         self.in_flight += 1;
         // Only the start of the stream has the envelope, which names sender, receiver and cluster.
-        let message = convert::append_to_proto(request, None, self.network.timing.level());
+        let level = self.network.timing.level();
+        let message = convert::append_to_proto(request, None, level, self.gate.has_stepped_down());
         let sent = match &self.outgoing {
             Some(outgoing) => outgoing.try_send(message).is_ok(),
             None => false,
@@ -281,6 +305,7 @@ where
                 if is_rolled_back {
                     return Err(rolled_back_error());
                 }
+                self.note_step();
             }
             Some(ResponseKind::HigherVote(_) | ResponseKind::Receipt(_)) | None => {}
         }

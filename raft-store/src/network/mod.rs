@@ -8,12 +8,15 @@ mod append_backoff;
 mod append_pacing;
 mod appends;
 mod client;
+mod contact_gate;
 mod directories;
 mod gate;
 mod high_water;
 mod high_water_format;
 mod logged_rejections;
+mod member_report;
 mod peers;
+mod progress;
 mod reports;
 mod requests;
 mod send_snapshot;
@@ -22,12 +25,14 @@ pub use self::addresses::MisconfiguredPeer;
 pub(crate) use self::addresses::verify_responder;
 pub(crate) use self::append_pacing::AppendPacer;
 pub(crate) use self::client::PeerNetworks;
+pub(crate) use self::contact_gate::ContactPhase;
 pub(crate) use self::gate::PeerGate;
 pub(crate) use self::high_water::OwnDisk;
 pub use self::high_water::RolledBack;
+pub use self::member_report::MemberReport;
 pub(crate) use self::peers::Peers;
 pub(crate) use self::requests::{
-    RequestError, WatchOutcome, connect_ahead, identify, read_index, state_hash, watch_connection,
-    would_vote,
+    RequestError, WatchOutcome, connect_ahead, identify, identify_on_new_connection, read_index,
+    state_hash, watch_connection, would_vote,
 };
 pub use reports::ProcessReport;

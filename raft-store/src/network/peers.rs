@@ -1,24 +1,26 @@
 //! The pool of gRPC channels to other masters, and the lookup of their addresses.
 //!
-//! [`Peers`] also holds what all connections share: acknowledged log positions, process reports, and the reason for a
-//! leadership transfer.
+//! [`Peers`] also holds what all connections share: acknowledged log positions and progress, process reports, the
+//! contact gate, and the last leadership transfer.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use regency_rpc::{AddressError, BULK_KEEPALIVE_TIMEOUT, ChannelSettings, channel};
-use regency_tls::{Expected, Mode, Tls};
+use regency_runtime::names::{self, KeptName};
+use regency_tls::{Expected, Tls};
 use regency_types::NodeId;
 use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use super::addresses::{AddressBook, MisconfiguredPeer};
+use super::contact_gate::ContactGate;
 use super::directories::SeenDirectories;
 use super::high_water::HighWaterMarks;
+use super::progress::ReplicationProgress;
 use crate::config::PeerSpec;
 use crate::leadership::MasterAddress;
-use crate::types::{Member, MemberInfo};
+use crate::types::{Member, MemberInfo, Vote};
 
 /// The traffic that a channel carries. Each kind has its own connection, so that a large message never delays a
 /// heartbeat.
@@ -40,9 +42,19 @@ const TIMEOUTS_MAX: u32 = 3;
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct ChannelKey {
     address: String,
-    /// The master whose certificate the channel requires; `None` for any master.
+    /// The master that is expected there, and whose certificate the channel requires; `None` for any master.
     node: Option<NodeId>,
     purpose: ChannelPurpose,
+}
+
+impl ChannelKey {
+    fn new(address: &str, node: Option<NodeId>, purpose: ChannelPurpose) -> Self {
+        Self {
+            address: address.to_owned(),
+            node,
+            purpose,
+        }
+    }
 }
 
 /// This master's channels to the other masters, their addresses, and the data that all its connections share.
@@ -63,10 +75,22 @@ pub(crate) struct Peers {
     pub(crate) high_water: HighWaterMarks,
     /// The wall clock times and notices that masters send each other, for display to operators.
     pub(crate) reports: super::reports::ProcessReports,
-    /// Whether this master's last leadership transfer was because of its disk. openraft's transfer request has no
-    /// field for a reason, so the code that starts a transfer leaves it here for the connection that sends the
-    /// request.
-    because_of_disk: AtomicBool,
+    pub(crate) progress: ReplicationProgress,
+    pub(crate) contact_gate: ContactGate,
+    /// The host names in the addresses at which members are probed, by address.
+    names: Mutex<BTreeMap<String, Arc<KeptName>>>,
+    transfer: Mutex<Option<LeadershipTransfer>>,
+}
+
+/// The last transfer that this master began. openraft neither shows it, nor has a field for its reason.
+#[derive(Debug, Clone, Copy)]
+struct LeadershipTransfer {
+    from: Vote,
+    because_of_disk: bool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A channel and its number of consecutive timeouts.
@@ -91,18 +115,46 @@ impl Peers {
             directories: SeenDirectories::default(),
             high_water: HighWaterMarks::default(),
             reports: super::reports::ProcessReports::default(),
-            because_of_disk: AtomicBool::new(false),
+            progress: ReplicationProgress::default(),
+            contact_gate: ContactGate::default(),
+            names: Mutex::default(),
+            transfer: Mutex::default(),
         }
     }
 
-    /// Records the reason for a leadership transfer, before it starts.
-    pub(crate) fn set_leaves_because_of_disk(&self, because_of_disk: bool) {
-        self.because_of_disk
-            .store(because_of_disk, Ordering::Relaxed);
+    /// Records a transfer of the leadership that this master has by the vote `from`, before it starts.
+    pub(crate) fn note_transfer(&self, from: Vote, because_of_disk: bool) {
+        *lock(&self.transfer) = Some(LeadershipTransfer {
+            from,
+            because_of_disk,
+        });
+    }
+
+    pub(crate) fn is_transferring(&self, vote: Vote) -> bool {
+        lock(&self.transfer).is_some_and(|transfer| transfer.from == vote)
     }
 
     pub(super) fn leaves_because_of_disk(&self) -> bool {
-        self.because_of_disk.load(Ordering::Relaxed)
+        lock(&self.transfer).is_some_and(|transfer| transfer.because_of_disk)
+    }
+
+    /// Keeps the host names in these addresses, and no others: no connection to them will wait for a name server.
+    pub(crate) fn keep_names(&self, addresses: impl Iterator<Item = String>) {
+        let kept = addresses.filter_map(|address| Some((address.clone(), names::keep(&address)?)));
+        *lock(&self.names) = kept.collect();
+    }
+
+    /// Records whether the expected member answered at `address`.
+    pub(crate) fn note_verification(&self, address: &str, is_right_member: bool) {
+        if let Some(name) = lock(&self.names).get(address) {
+            name.note_verification(is_right_member);
+        }
+    }
+
+    /// A sentence for each kept name whose lookups fail or are slow.
+    pub(crate) fn lookup_faults(&self) -> BTreeSet<String> {
+        let names = lock(&self.names);
+        names.values().filter_map(|it| it.lookup_fault()).collect()
     }
 
     /// All configured masters, this one included.
@@ -191,20 +243,11 @@ impl Peers {
         purpose: ChannelPurpose,
     ) -> Result<Channel, AddressError> {
         let mut channels = self.lock();
-        let key = self.key(address, node, purpose);
+        let key = ChannelKey::new(address, node, purpose);
         if let Some(pooled) = channels.get(&key) {
             return Ok(pooled.channel.clone());
         }
-        let expected = node.map_or(Expected::Master, |node| Expected::Node(node.0));
-        let mut settings = ChannelSettings {
-            connector: self.tls.connector(expected),
-            ..ChannelSettings::default()
-        };
-        if matches!(purpose, ChannelPurpose::Entries | ChannelPurpose::Snapshot) {
-            settings.keepalive_timeout = BULK_KEEPALIVE_TIMEOUT;
-        }
-        let _on_replication = self.runtime.enter();
-        let channel = channel(address, &settings)?;
+        let channel = self.new_channel(address, node, purpose)?;
         channels.insert(
             key,
             PooledChannel {
@@ -215,10 +258,35 @@ impl Peers {
         Ok(channel)
     }
 
-    /// Drops the control channel to an address that failed verification.
+    /// Returns a channel that is not in the pool.
+    pub(super) fn new_channel(
+        &self,
+        address: &str,
+        node: Option<NodeId>,
+        purpose: ChannelPurpose,
+    ) -> Result<Channel, AddressError> {
+        let expected = node.map_or(Expected::Master, |node| Expected::Node(node.0));
+        let mut settings = ChannelSettings {
+            connector: self.tls.connector(expected),
+            ..ChannelSettings::default()
+        };
+        if matches!(purpose, ChannelPurpose::Entries | ChannelPurpose::Snapshot) {
+            settings.keepalive_timeout = BULK_KEEPALIVE_TIMEOUT;
+        }
+        let _on_replication = self.runtime.enter();
+        channel(address, &settings)
+    }
+
+    /// Drops the channel for probes to an address that failed verification.
     pub(crate) fn drop_channel(&self, address: &str) {
         self.lock()
-            .remove(&self.key(address, None, ChannelPurpose::Control));
+            .remove(&ChannelKey::new(address, None, ChannelPurpose::Control));
+    }
+
+    /// Drops the channels that lead to another master than `node`, so that the next ones follow the name in `address`.
+    pub(crate) fn drop_misdirected_channels(&self, address: &str, node: NodeId) {
+        self.lock()
+            .retain(|key, _| key.address != address || key.node.is_some_and(|other| other != node));
     }
 
     /// Records a response on this channel.
@@ -228,7 +296,10 @@ impl Peers {
         node: Option<NodeId>,
         purpose: ChannelPurpose,
     ) {
-        if let Some(pooled) = self.lock().get_mut(&self.key(address, node, purpose)) {
+        if let Some(pooled) = self
+            .lock()
+            .get_mut(&ChannelKey::new(address, node, purpose))
+        {
             pooled.timeouts = 0;
         }
     }
@@ -241,7 +312,7 @@ impl Peers {
         purpose: ChannelPurpose,
     ) {
         let mut channels = self.lock();
-        let key = self.key(address, node, purpose);
+        let key = ChannelKey::new(address, node, purpose);
         if let Some(pooled) = channels.get_mut(&key) {
             pooled.timeouts += 1;
             if pooled.timeouts >= TIMEOUTS_MAX {
@@ -257,25 +328,12 @@ impl Peers {
         node: NodeId,
         purpose: ChannelPurpose,
     ) {
-        self.lock().remove(&self.key(address, Some(node), purpose));
-    }
-
-    pub(super) fn uses_tls(&self) -> bool {
-        self.tls.mode() != Mode::Off
-    }
-
-    fn key(&self, address: &str, node: Option<NodeId>, purpose: ChannelPurpose) -> ChannelKey {
-        // Without certificates all channels to an address are alike.
-        let node = node.filter(|_| self.uses_tls());
-        ChannelKey {
-            address: address.to_owned(),
-            node,
-            purpose,
-        }
+        self.lock()
+            .remove(&ChannelKey::new(address, Some(node), purpose));
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<ChannelKey, PooledChannel>> {
-        self.channels.lock().unwrap_or_else(|e| e.into_inner())
+        lock(&self.channels)
     }
 }
 

@@ -8,6 +8,7 @@ use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_rpc::status::{CallFailure, classify_failure, describe};
 use regency_types::NodeId;
 use tonic::Status;
+use tonic::transport::Channel;
 
 use super::addresses::ResponderError;
 use super::client::{PeerNetworks, RpcError, client};
@@ -39,7 +40,25 @@ pub(crate) async fn identify(
     timeout: Duration,
 ) -> Result<proto::IdentifyResponse, RequestError> {
     let channel = peers.channel(address, None, ChannelPurpose::Control)?;
-    let request = identify_request(peers, own);
+    identify_on(channel, identify_request(peers, own), timeout).await
+}
+
+/// As [`identify`], without waiting behind what the open connection has lost.
+pub(crate) async fn identify_on_new_connection(
+    peers: &Peers,
+    own: Member,
+    address: &str,
+    timeout: Duration,
+) -> Result<proto::IdentifyResponse, RequestError> {
+    let channel = peers.new_channel(address, None, ChannelPurpose::Control)?;
+    identify_on(channel, identify_request(peers, own), timeout).await
+}
+
+async fn identify_on(
+    channel: Channel,
+    request: proto::IdentifyRequest,
+    timeout: Duration,
+) -> Result<proto::IdentifyResponse, RequestError> {
     match tokio::time::timeout(timeout, client(channel).identify(request)).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(RequestError::Status(status)),
@@ -55,8 +74,8 @@ fn identify_request(peers: &Peers, own: Member) -> proto::IdentifyRequest {
         .identify_request(own, raft_address.to_owned())
 }
 
-/// Opens the connections over which this master would campaign and lead, unless they are open. With TLS, their
-/// handshakes would take longer than the rest of a failover.
+/// Opens the connections over which this master would campaign and lead, unless they are open, so that a
+/// failover waits for none.
 pub(crate) async fn connect_ahead(
     peers: &Peers,
     own: Member,
@@ -64,9 +83,6 @@ pub(crate) async fn connect_ahead(
     address: &str,
     timeout: Duration,
 ) {
-    if !peers.uses_tls() {
-        return;
-    }
     let connect = |purpose| async move {
         let Ok(channel) = peers.channel(address, Some(node), purpose) else {
             return;

@@ -23,6 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 use super::client::{PeerNetwork, RpcError, Snapshot};
+use super::contact_gate::GatePassage;
 use super::peers::ChannelPurpose;
 use crate::convert;
 use crate::metrics::{self, Direction, TransferEvent};
@@ -132,7 +133,8 @@ impl PeerNetwork {
         );
         metrics::snapshot_transfer(Direction::Send, TransferEvent::begun(offset));
         *has_started = true;
-        self.stream_file(head, file, transfer, request).await
+        let gate = self.peers.contact_gate.passage(vote);
+        self.stream_file(head, file, transfer, request, gate).await
     }
 
     /// Sends `head` and the file from `head.offset` on, and waits until the receiver has installed the snapshot.
@@ -142,13 +144,15 @@ impl PeerNetwork {
         file: &SnapshotFile,
         transfer: &SnapshotTransfer,
         offset_request: proto::SnapshotOffsetRequest,
+        mut gate: GatePassage,
     ) -> SendResult {
+        gate.wait_until_open().await;
         let mut client = self.client(ChannelPurpose::Snapshot)?;
         let (outgoing, body) = mpsc::channel(2);
         // Three futures run together: `send` queues the chunks, `call` transmits them and awaits the response, and
         // `stall` ends an attempt without progress. `queued_offset` is how far `send` has come in the file.
         let queued_offset = AtomicU64::new(head.offset);
-        let stall = self.wait_for_stall(offset_request, &queued_offset);
+        let stall = self.wait_for_stall(offset_request, head.offset, &queued_offset);
         let send = queue_messages(
             outgoing,
             head,
@@ -156,6 +160,7 @@ impl PeerNetwork {
             transfer,
             self.target.node,
             &queued_offset,
+            gate,
         );
         let call = client.install_snapshot(ReceiverStream::new(body));
         tokio::pin!(call, send, stall);
@@ -195,10 +200,11 @@ impl PeerNetwork {
     async fn wait_for_stall(
         &self,
         request: proto::SnapshotOffsetRequest,
+        start_offset: u64,
         queued_offset: &AtomicU64,
     ) {
-        let mut stored_offset = 0;
-        let mut last_offsets = (queued_offset.load(Relaxed), stored_offset);
+        let mut stored_offset = start_offset;
+        let mut last_offsets = (start_offset, stored_offset);
         let mut last_progress = Instant::now();
         while last_progress.elapsed() < STALL_TIMEOUT {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
@@ -206,8 +212,10 @@ impl PeerNetwork {
             if let Ok(offset) = self
                 .request_stored_offset(request.clone(), ChannelPurpose::Control)
                 .await
+                && offset > stored_offset
             {
-                stored_offset = offset.max(stored_offset);
+                stored_offset = offset;
+                self.peers.progress.note_step(self.target.node);
             }
             let current = (queued_offset.load(Relaxed), stored_offset);
             if current != last_offsets {
@@ -279,6 +287,7 @@ async fn queue_messages(
     transfer: &SnapshotTransfer,
     peer: regency_types::NodeId,
     queued_offset: &AtomicU64,
+    mut gate: GatePassage,
 ) -> std::io::Result<()> {
     use proto::snapshot_message::Message;
     let try_queue = |message: Message| {
@@ -303,6 +312,7 @@ async fn queue_messages(
             crc32: crc32fast::hash(&data),
             data,
         };
+        gate.wait_until_open().await;
         if !try_queue(Message::Chunk(chunk)).await {
             return Ok(());
         }

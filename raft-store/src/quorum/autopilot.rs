@@ -56,7 +56,7 @@ impl AutopilotConfig {
 pub(crate) enum HealthState {
     /// It answers and is not behind.
     Healthy,
-    /// It responds, but lags or has a full disk.
+    /// It responds, but lags, is stalled or has a full disk.
     Behind,
     /// It does not answer, or has lost entries that it had acknowledged (`RolledBack`).
     Silent,

@@ -10,6 +10,7 @@ fn voter(node: u64) -> MemberState {
         voter: true,
         alive: true,
         lag_entries: Some(0),
+        has_caught_up: true,
         fault: None,
     }
 }

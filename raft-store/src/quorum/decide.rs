@@ -25,6 +25,8 @@ pub struct MemberState {
     pub alive: bool,
     /// The member's lag in entries, if known.
     pub lag_entries: Option<u64>,
+    /// Whether it has the entry that set the membership, and is storing the later ones at this moment.
+    pub has_caught_up: bool,
     /// The fault that keeps it from replicating, although it may be running.
     pub fault: Option<MemberFault>,
 }
@@ -38,6 +40,8 @@ pub enum MemberFault {
     RolledBack,
     /// It is not alive, and a master was started under its node id with an empty or another data directory.
     LostDirectory,
+    /// It lacks an entry, and has long confirmed no part of it.
+    Stalled,
 }
 
 impl MemberState {
@@ -104,6 +108,11 @@ pub enum ChangeRefusal {
         /// The maximum allowed lag.
         lag_entries_max: u64,
     },
+    /// A member that should get a vote, or lead, lacks few entries, but is not seen to store them.
+    #[error(
+        "node {0} answers, but has not caught up; wait and repeat, or look at 'regency members health'"
+    )]
+    NotCaughtUp(NodeId),
     /// The voters that answer would be no majority.
     #[error(
         "{alive} of {voters} voters would answer and take entries, {quorum} are needed to write anything; \
@@ -151,7 +160,7 @@ impl ChangeRefusal {
             Self::NoVote(_) => "no_vote",
             Self::LastVoter => "last_voter",
             Self::Silent(_) => "silent",
-            Self::Behind { .. } => "behind",
+            Self::Behind { .. } | Self::NotCaughtUp(_) => "behind",
             Self::WouldLoseQuorum { .. } => "would_lose_quorum",
             Self::Even { .. } => "even",
         }
@@ -162,7 +171,10 @@ impl ChangeRefusal {
     pub(crate) const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Silent(_) | Self::Behind { .. } | Self::WouldLoseQuorum { .. }
+            Self::Silent(_)
+                | Self::Behind { .. }
+                | Self::NotCaughtUp(_)
+                | Self::WouldLoseQuorum { .. }
         )
     }
 }
@@ -324,6 +336,9 @@ fn check_ready(member: &MemberState, lag_entries_max: u64) -> Result<(), ChangeR
             lag_entries: member.lag_entries,
             lag_entries_max,
         });
+    }
+    if !member.has_caught_up {
+        return Err(ChangeRefusal::NotCaughtUp(member.node));
     }
     Ok(())
 }

@@ -107,6 +107,9 @@ fn unhealthy_reason(member: &MemberState, lag_entries_max: u64) -> Option<Member
     if member.fault == Some(MemberFault::DiskFull) {
         return Some(MemberProblem::DiskFull);
     }
+    if member.fault == Some(MemberFault::Stalled) {
+        return Some(MemberProblem::Stalled);
+    }
     match member.lag_entries {
         None => Some(MemberProblem::Empty),
         Some(lag) if lag > lag_entries_max => Some(MemberProblem::Behind(lag)),
@@ -132,6 +135,11 @@ fn problem(member: &MemberState, lag_entries_max: u64) -> Option<String> {
     if !member.alive {
         return Some(format!(
             "node {node} does not answer; start it again, or replace it if its machine is gone"
+        ));
+    }
+    if member.fault == Some(MemberFault::Stalled) {
+        return Some(format!(
+            "node {node} answers, but stores no entries; check its disk, and whether large packets reach it"
         ));
     }
     match member.lag_entries {

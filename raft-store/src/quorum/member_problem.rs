@@ -13,6 +13,8 @@ pub enum MemberProblem {
     Unreachable,
     /// It takes no entries.
     DiskFull,
+    /// It answers, but makes no progress.
+    Stalled,
     /// It has not received any entry since this leader was elected.
     Empty,
     /// It lacks so many entries.
@@ -30,7 +32,7 @@ impl MemberProblem {
             Self::RolledBack => rolled_back,
             Self::LostDirectory | Self::Unreachable => unreachable,
             Self::DiskFull => disk_full,
-            Self::Empty | Self::Behind(_) => behind,
+            Self::Stalled | Self::Empty | Self::Behind(_) => behind,
         }
     }
 }
@@ -42,6 +44,7 @@ impl fmt::Display for MemberProblem {
             Self::LostDirectory => f.write_str("has lost its data directory"),
             Self::Unreachable => f.write_str("does not answer"),
             Self::DiskFull => f.write_str("has a full disk and takes no entries"),
+            Self::Stalled => f.write_str("answers, but stores no entries"),
             Self::Empty => f.write_str("has received nothing yet"),
             Self::Behind(lag_entries) => write!(f, "is {lag_entries} entries behind"),
         }

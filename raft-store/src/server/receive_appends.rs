@@ -117,7 +117,9 @@ impl RaftService {
             }
             let on_bytes_arrived = || {
                 self.note_bytes_from(raft, vote);
-                if accepts_receipts && last_receipt.elapsed() >= RECEIPT_INTERVAL {
+                // The leader takes a receipt for progress, which bytes that queue behind a stalled disk are not.
+                let is_storing = self.vitals.disk_stall() <= self.timing.disk_stall_max();
+                if accepts_receipts && is_storing && last_receipt.elapsed() >= RECEIPT_INTERVAL {
                     last_receipt = Instant::now();
                     // A full queue needs no receipt: the queued responses reach the leader instead.
                     let _ = responses.try_send(Ok(self.receipt()));
@@ -141,9 +143,14 @@ impl RaftService {
         message: proto::AppendRequest,
     ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
         let is_disk_full = self.disk_monitor.is_full();
-        if follows(raft, &message) {
+        if let Some(term) = followed_term(raft, &message) {
             self.timing.note_leader_level(message.timing_level);
-            if let Some(committed) = &message.committed {
+            self.contact
+                .note_leader_phase(term, message.has_stepped_down);
+            // A leader that has stepped down may have a successor that committed more.
+            if let Some(committed) = &message.committed
+                && !message.has_stepped_down
+            {
                 self.contact
                     .note_leader_commit(committed.index, self.gate.applied_index());
             }
@@ -188,11 +195,13 @@ impl RaftService {
     }
 }
 
-/// Whether a message comes from the leader that this master follows.
-fn follows(raft: &Raft, message: &proto::AppendRequest) -> bool {
+/// The term of a message, if it comes from the leader that this master follows.
+fn followed_term(raft: &Raft, message: &proto::AppendRequest) -> Option<u64> {
     let server = raft.server_metrics();
     let vote = server.borrow_watched().vote;
-    vote.committed && message.vote.as_ref().map(convert::vote_from_proto) == Some(vote)
+    let follows =
+        vote.committed && message.vote.as_ref().map(convert::vote_from_proto) == Some(vote);
+    follows.then_some(vote.leader_id.term)
 }
 
 /// A stream of what `work` sends. An error that it returns becomes an item too, and may overtake queued ones. `work`

@@ -27,7 +27,7 @@ use crate::convert::{self, ConvertError};
 use crate::disk::DiskMonitor;
 use crate::election::FailureEvidence;
 use crate::health::Vitals;
-use crate::leader::{ReadIndex, timing_to_proto};
+use crate::leader::{PeerStatuses, ReadIndex, timing_to_proto};
 use crate::leadership::{LeaderContact, Leadership};
 use crate::network::{PeerGate, Peers, ProcessReport};
 use crate::snapshot::SnapshotStore;
@@ -43,6 +43,7 @@ pub(crate) struct RaftService {
     /// Checks the envelope and the certificate of a request.
     pub(crate) gate: Arc<PeerGate>,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) peer_statuses: Arc<PeerStatuses>,
     pub(crate) raft: RaftSlot,
     pub(crate) snapshots: SnapshotStore,
     /// Records when the leader was last heard from, which restarts the election timer.
@@ -205,6 +206,12 @@ impl RaftService {
             probes_commits: true,
             process_report: self.peers.reports.own().map(ProcessReport::into_proto),
             addresses: self.peers.addresses.to_proto(),
+            member_report: Some(
+                self.peer_statuses
+                    .own_member_report(&self.vitals)
+                    .to_proto(),
+            ),
+            is_silent: self.peers.contact_gate.is_silent(),
         }
     }
 }

@@ -24,7 +24,8 @@ use crate::election::{ConnectionWatch, ElectionTimer, FailureEvidence, FastCampa
 use crate::gauges::GaugeUpdater;
 use crate::health::{Vitals, Watchdog, probe_core};
 use crate::leader::{
-    ConfigMismatches, Heartbeats, PeerProbe, PeerStatuses, ReadIndex, Session, TermTask,
+    ConfigMismatches, Heartbeats, LeaderLiveness, PeerProbe, PeerStatuses, ReadIndex, Session,
+    TermTask,
 };
 use crate::leadership::{LeaderContact, Leadership};
 use crate::log::{LogGauge, LogStore};
@@ -110,13 +111,18 @@ impl TaskContext {
     }
 
     fn spawn_ticker(&self, campaign: Arc<FastCampaign>) {
+        let liveness = LeaderLiveness::new(
+            Arc::clone(&self.networks.peers),
+            Arc::clone(&self.peer_statuses),
+            Arc::clone(&self.timing),
+        );
         regency_runtime::spawn(
             Ticker {
                 raft: self.raft.clone(),
                 timing: Arc::clone(&self.timing),
                 vitals: Arc::clone(&self.vitals),
                 states: self.states.clone(),
-                heartbeats: Heartbeats::new(self.raft.clone(), Arc::clone(&self.timing)),
+                heartbeats: Heartbeats::new(self.raft.clone(), Arc::clone(&self.timing), liveness),
                 election: ElectionTimer::new(
                     self.raft.clone(),
                     self.networks.clone(),
@@ -198,6 +204,7 @@ impl TaskContext {
         let service = RaftService {
             gate: Arc::clone(&self.networks.gate),
             peers: Arc::clone(&self.networks.peers),
+            peer_statuses: Arc::clone(&self.peer_statuses),
             raft: slot,
             snapshots: storage.snapshots,
             contact: Arc::clone(&self.contact),

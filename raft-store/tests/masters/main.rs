@@ -12,6 +12,7 @@ mod lost_files;
 mod membership;
 mod offline;
 mod openraft_pitfalls;
+mod partial_failures;
 mod partition;
 mod released_logs;
 mod removed_members;

@@ -20,6 +20,8 @@ use tokio::time::Instant;
 const PIECE_BYTES: usize = 64 * 1024;
 /// Chunks that one direction of a connection may buffer; then its sender has to wait, as it would for a full window.
 const PIECES_MAX: usize = 256;
+/// Largest chunk that passes a link which loses large packets.
+const SMALL_PACKET_BYTES: usize = 1400;
 /// Pause between attempts to listen again on a port that another process may still hold.
 const LISTEN_RETRY: Duration = Duration::from_millis(5);
 /// Connections that may wait to be accepted.
@@ -31,6 +33,7 @@ enum Mode {
     Healed,
     Cut,
     BlackHole,
+    LosingLargePackets,
     Refusing,
 }
 
@@ -103,6 +106,11 @@ impl Proxy {
     /// Forwards nothing in either direction, and sends neither FIN nor RST. New connections open and stay silent.
     pub fn black_hole(&self) {
         self.set(Mode::BlackHole);
+    }
+
+    /// Each direction of a connection hangs from its first large chunk on, as behind a tunnel with a wrong MTU.
+    pub fn lose_large_packets(&self) {
+        self.set(Mode::LosingLargePackets);
     }
 
     /// Resets all connections, and has new ones refused by the kernel.
@@ -220,13 +228,14 @@ async fn over(mut state: watch::Receiver<State>, resets: u64) -> End {
     }
 }
 
-/// Waits until something may pass.
-async fn open(state: &mut watch::Receiver<State>) {
-    if state
-        .wait_for(|state| state.mode == Mode::Healed)
-        .await
-        .is_err()
-    {
+/// Waits until a chunk of this size may pass.
+async fn open(state: &mut watch::Receiver<State>, bytes: usize) {
+    let may_pass = |state: &State| match state.mode {
+        Mode::Healed => true,
+        Mode::LosingLargePackets => bytes <= SMALL_PACKET_BYTES,
+        Mode::Cut | Mode::BlackHole | Mode::Refusing => false,
+    };
+    if state.wait_for(may_pass).await.is_err() {
         // The proxy is gone, and `over` ends everything.
         std::future::pending::<()>().await;
     }
@@ -240,7 +249,7 @@ async fn carry(
     mut state: watch::Receiver<State>,
     carried: &AtomicU64,
 ) -> End {
-    open(&mut state).await;
+    open(&mut state, 0).await;
     let Ok(connected) = TcpStream::connect(target).await else {
         return End::Reset;
     };
@@ -289,7 +298,7 @@ async fn pump(
     let write = async {
         while let Some((due, piece)) = held.recv().await {
             tokio::time::sleep_until(due).await;
-            open(&mut state).await;
+            open(&mut state, piece.as_ref().map_or(0, Bytes::len)).await;
             let piece = piece?;
             if piece.is_empty() {
                 break;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_types::NodeId;
 
 use super::{CoreView, TermTask};
@@ -62,7 +63,7 @@ impl TermTask {
     /// Transfers leadership because the disk is stalled. Returns `false` if there is currently no transfer target.
     /// `is_new_stall`: the stall has not been logged yet.
     fn transfer_for_stalled_disk(&self, is_new_stall: bool) -> bool {
-        let target = transfer_target(&self.raft, &self.peer_statuses, &self.timing.in_force());
+        let target = transfer_target(&self.raft, &self.peers, &self.peer_statuses, &self.timing);
         if is_new_stall || target.is_some() {
             tracing::error!(
                 busy_ms = u64::try_from(self.vitals.disk_stall().as_millis()).unwrap_or(u64::MAX),
@@ -78,7 +79,7 @@ impl TermTask {
 
     /// Transfers leadership to a voter with enough disk space, if there is one.
     fn transfer_for_low_disk(&self) {
-        let target = transfer_target(&self.raft, &self.peer_statuses, &self.timing.in_force());
+        let target = transfer_target(&self.raft, &self.peers, &self.peer_statuses, &self.timing);
         let Some(target) = target.filter(|target| self.peer_statuses.has_disk_space(*target))
         else {
             return;
@@ -94,7 +95,9 @@ impl TermTask {
 
     /// Starts a leadership transfer with the disk as its reason.
     fn hand_over(&self, target: NodeId) {
-        self.peers.set_leaves_because_of_disk(true);
+        let vote = self.raft.server_metrics().borrow_watched().vote;
+        let because_of_disk = true;
+        self.peers.note_transfer(vote, because_of_disk);
         let raft = self.raft.clone();
         // The core itself may be blocked on the disk, so nothing else may wait for the core.
         regency_runtime::spawn(async move {
