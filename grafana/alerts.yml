@@ -626,6 +626,28 @@ groups:
           description: Agents reach another master. Check the firewall. See `regency status`.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/leader-isolated.md'
 
+      - alert: RegencyLeaderSlow
+        expr: >-
+          max by (subject) (regency:problem:present{problem="leader-slow"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The leader is far from the other masters ({{ $labels.subject }})'
+          description: Every write waits for it. `regency status` names a better leader.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/leader-slow.md'
+
+      - alert: RegencyNameLookupsFail
+        expr: >-
+          max by (subject) (regency:problem:present{problem="name-lookups-fail"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A master cannot look up the name of another ({{ $labels.subject }})'
+          description: It uses the last known address. Check its name servers. See `regency status`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/name-lookups-fail.md'
+
       - alert: RegencyBackupOld
         expr: >-
           max by (subject) (regency:problem:present{problem="backup-old"})

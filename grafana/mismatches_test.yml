@@ -76,6 +76,42 @@ tests:
               description: Launches and kills wait there. See `regency status`.
               runbook_url: deploy/runbooks/agent-outbox-stalled.md
       - { alertname: RegencyAgentOutboxStalled, eval_time: 22m }
+  - name: leader-slow
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - series: 'regency_master_problem{instance="m1", problem="leader-slow", subject="master 1"}'
+        values: _x5 1x12 stale
+    alert_rule_test:
+      - { alertname: RegencyLeaderSlow, eval_time: 9m }
+      - alertname: RegencyLeaderSlow
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: master 1 }
+            exp_annotations:
+              summary: The leader is far from the other masters (master 1)
+              description: Every write waits for it. `regency status` names a better leader.
+              runbook_url: deploy/runbooks/leader-slow.md
+      - { alertname: RegencyLeaderSlow, eval_time: 22m }
+  - name: name-lookups-fail
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - series: 'regency_master_problem{instance="m1", problem="name-lookups-fail", subject="master 1"}'
+        values: _x5 1x12 stale
+    alert_rule_test:
+      - { alertname: RegencyNameLookupsFail, eval_time: 9m }
+      - alertname: RegencyNameLookupsFail
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: master 1 }
+            exp_annotations:
+              summary: A master cannot look up the name of another (master 1)
+              description: It uses the last known address. Check its name servers. See `regency status`.
+              runbook_url: deploy/runbooks/name-lookups-fail.md
+      - { alertname: RegencyNameLookupsFail, eval_time: 22m }
   - name: leader-isolated
     interval: 1m
     input_series:

@@ -410,6 +410,20 @@ PROBLEMS = [
         where=SUBJECT,
     ),
     Problem(TICKET, "No agent reaches the leader", subjects("leader-isolated"), "leader-isolated", where=SUBJECT),
+    Problem(
+        TICKET,
+        "The leader is far from the other masters",
+        subjects("leader-slow"),
+        "leader-slow",
+        where=SUBJECT,
+    ),
+    Problem(
+        TICKET,
+        "A master cannot look up the name of another",
+        subjects("name-lookups-fail"),
+        "name-lookups-fail",
+        where=SUBJECT,
+    ),
     Problem(TICKET, "No recent backup", subjects("backup-old"), "backup-old"),
     Problem(TICKET, "A secret cannot be read", subjects("secret-unreadable"), "secret-unreadable", where=SUBJECT),
     Problem(

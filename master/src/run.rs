@@ -333,9 +333,14 @@ fn spawn_background_tasks(
     ));
     // Masters exchange reports, which reveal flags that should be the same on all of them and are not.
     let flags_to_compare = shared_flags(flags, &cx.identity.flags, cx.tls.mode());
+    let fault_domain = flags
+        .domain
+        .as_ref()
+        .and_then(|it| it.fault_domain.as_ref());
     regency_runtime::spawn(crate::problems::report_process(
         cx.clone(),
         flags_to_compare,
+        fault_domain.map(|it| it.zone.name.clone()),
         reachability,
     ));
     // Keep this master's view of the jobs up to date.

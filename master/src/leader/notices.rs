@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// The kinds of notices; each is the name of a runbook.
-pub(crate) const NOTICE_KINDS: [&str; 9] = [
+pub(crate) const NOTICE_KINDS: [&str; 10] = [
     "certificate-expired",
     "certificate-expires",
     "discovery-missing",
@@ -11,6 +11,7 @@ pub(crate) const NOTICE_KINDS: [&str; 9] = [
     "discovery-stale",
     "file-invalid",
     "insecure-listener",
+    "name-lookups-fail",
     "peer-clusters-invalid",
     "secret-unreadable",
 ];

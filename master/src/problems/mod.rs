@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `restore`, `recovered_frameworks`, `scaling`, `stores`, `backups`, `clusters` | pure: from observations to problems |
 //! | `flags`, `peers` | pure: flags that differ between masters, and `--peers` that belong to other clusters |
+//! | `topology` | pure: links between masters, their distances and zones |
 //! | `process_report` | reports the observations of this process to the other masters |
 //! | `replication` | reads the problems of Raft replication at the leader |
 //! | `observe` | collects the observations at the leader |
@@ -28,6 +29,7 @@ mod scaling;
 mod stores;
 #[cfg(test)]
 mod tests;
+mod topology;
 mod workloads;
 
 use std::collections::BTreeMap;
@@ -47,7 +49,7 @@ use self::jobs::JobObservations;
 use self::masters::MasterObservations;
 pub(crate) use self::observe::current;
 pub(crate) use self::process_report::report_process;
-pub(crate) use self::replication::replication_problems;
+pub(crate) use self::replication::{replication_problems, topology, zone};
 use crate::leader::{NOTICE_KINDS, Notices};
 
 /// Maximum number of problems listed of one kind; the others are only counted.

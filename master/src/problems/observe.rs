@@ -15,7 +15,7 @@ use super::clusters::SilentPeer;
 use super::jobs::JobObservations;
 use super::masters::MasterObservations;
 use super::stores::{StoreObservation, USED_RATIO_MAX};
-use super::{Observations, list, replication_problems};
+use super::{Observations, list, replication_problems, topology};
 use crate::context::MasterContext;
 use crate::jobs::Jobs;
 use crate::leader::Leader;
@@ -51,6 +51,8 @@ pub(crate) fn current(
         now: consensus.cluster_time().unwrap_or(applied.state.now()),
         masters: MasterObservations {
             replication_problems: replication_problems(cx),
+            slow_leader: topology(consensus, &members, &health)
+                .slow_leader(consensus.node(), consensus.timing().election_min),
             reachable_master,
             voters: health.voters,
             failures_tolerated: health.tolerates,

@@ -11,6 +11,7 @@ use regency_types::ClusterId;
 use tokio::sync::watch;
 
 use super::masters::ACLS_DIGEST_NOTICE;
+use super::topology::ZONE_NOTICE;
 use super::{Notices, flags, peers};
 use crate::context::MasterContext;
 use crate::flags::SharedFlags;
@@ -22,6 +23,7 @@ const REPORT_PERIOD: Duration = Duration::from_secs(2);
 pub(crate) async fn report_process(
     cx: MasterContext,
     shared_flags: SharedFlags,
+    zone: Option<String>,
     reachability: Arc<AgentReachability>,
 ) {
     let (notice_sender, foreign_master_notices) = watch::channel(Vec::new());
@@ -30,7 +32,11 @@ pub(crate) async fn report_process(
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         period.tick().await;
-        let report = current_report(&cx, &shared_flags, &reachability, &foreign_master_notices);
+        let mut report = current_report(&cx, &shared_flags, &reachability, &foreign_master_notices);
+        let zone_notice = zone
+            .iter()
+            .map(|zone| (ZONE_NOTICE.to_owned(), zone.escape_debug().to_string()));
+        report.notices.extend(zone_notice);
         cx.consensus.report_process(report);
     }
 }
@@ -56,6 +62,7 @@ fn current_report(
         .chain(own_tls_notices)
         .chain(access_notices)
         .chain(cx.clusters.notice())
+        .chain(name_lookups_notice(cx))
         .chain([
             flags::shared_flags_notice(shared_flags),
             peers::ancestors_notice(&ancestors(cx)),
@@ -67,6 +74,16 @@ fn current_report(
         .map(|(kind, text)| (kind.to_owned(), text))
         .collect();
     ProcessReport { wall, notices }
+}
+
+fn name_lookups_notice(cx: &MasterContext) -> Option<(&'static str, String)> {
+    let faults = cx.consensus.name_lookup_faults();
+    let others = match faults.len() {
+        0 | 1 => String::new(),
+        n => format!(", and {} more", n - 1),
+    };
+    let text = format!("{}{others}; check its name servers", faults.first()?);
+    Some(("name-lookups-fail", text))
 }
 
 /// The clusters from whose backups this one descends.

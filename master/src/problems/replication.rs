@@ -2,6 +2,8 @@
 //!
 //! Each problem names its runbook, such as `master-down`.
 
+use std::time::Duration;
+
 use regency_api::problems::{Problem, ProblemArea};
 use regency_raft_store::members::MemberProblem;
 use regency_raft_store::members::decide::QuorumHealth;
@@ -9,8 +11,39 @@ use regency_raft_store::{Consensus, Members};
 use regency_types::NodeId;
 
 use super::masters::master_subject;
+use super::topology::{Topology, VoterPlace, ZONE_NOTICE};
 use super::{peers, problem};
 use crate::context::MasterContext;
+
+/// Within this time, every master has probed one that became healthy, and has reported that.
+const SETTLED_AFTER: Duration = Duration::from_secs(5);
+
+/// The places of the voters, as the leader knows them.
+pub(crate) fn topology(
+    consensus: &Consensus,
+    members: &Members,
+    health: &QuorumHealth,
+) -> Topology {
+    // Both lists are in the same order.
+    let all = members.member_states().into_iter().zip(&health.members);
+    let places = all
+        .filter(|(member, _)| member.voter)
+        .map(|(member, health)| {
+            let place = VoterPlace {
+                is_writing: member.counts_for_quorum(),
+                is_settled: health.reason.is_none() && health.time_in_state >= Some(SETTLED_AFTER),
+                zone: zone(consensus, member.node),
+                report: consensus.member_report(member.node),
+            };
+            (member.node, place)
+        });
+    Topology(places.collect())
+}
+
+/// The zone that a member reports.
+pub(crate) fn zone(consensus: &Consensus, node: NodeId) -> Option<String> {
+    consensus.process_report(node)?.notices.remove(ZONE_NOTICE)
+}
 
 /// The problems of Raft replication that the leader sees; any of them makes the cluster unhealthy.
 pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {

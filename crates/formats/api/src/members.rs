@@ -81,6 +81,10 @@ pub struct Member {
     pub feature_level_max: Option<u32>,
     /// The snapshot that is being sent to it.
     pub snapshot_sending: Option<SnapshotTransfer>,
+    /// Ids of the members that did not answer its last probe. Releases up to 0.4.0 do not report it.
+    pub unreached: Option<Vec<u64>>,
+    /// The zone of its `--domain`.
+    pub zone: Option<String>,
 }
 
 /// The leader's report on the health of the masters.

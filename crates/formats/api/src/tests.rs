@@ -55,7 +55,7 @@ fn a_health_report_keeps_its_field_order_and_nulls() {
         "joint": false, "feature_level": 1, "members": [{{"id": 1, "incarnation": "i", "hostname": "m1", "raft": "r",
         "http": "h", "agent": "a", "voter": true, "leader": true, "promote": false, "alive": true, "lag_entries": 0,
         "last_contact_ms": null, "healthy": true, "reason": null, "lasting_ms": 5, "disk": {DISK}, "version": "v",
-        "feature_level_max": 2, "snapshot_sending": null}}], "former_ids": [4]}}"#
+        "feature_level_max": 2, "snapshot_sending": null, "unreached": [2], "zone": "z"}}], "former_ids": [4]}}"#
     ));
 }
 

@@ -57,6 +57,7 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
     let brief_overload = overload.filter(|overload| !overload.is_lasting());
     notes.extend(brief_overload.map(|overload| overload.to_string()));
     notes.extend(stretched_timing_note(&cx));
+    notes.extend(crate::problems::topology(&cx.consensus, &members, &health).notes());
     let others = members_to_probe(&cx, &members, &health.members);
     for probe in readiness::probe_all(&cx, &others).await {
         match probe {
@@ -381,6 +382,7 @@ fn to_member(
 ) -> Member {
     let ms = |d: std::time::Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     let build = cx.consensus.build_version(member.node);
+    let report = cx.consensus.member_report(member.node);
     Member {
         id: member.node.0,
         incarnation: member.incarnation.to_string(),
@@ -407,6 +409,8 @@ fn to_member(
             .consensus
             .snapshot_sending(member.node)
             .map(snapshot_transfer),
+        unreached: report.map(|report| report.unreached.iter().map(|node| node.0).collect()),
+        zone: crate::problems::zone(&cx.consensus, member.node),
     }
 }
 

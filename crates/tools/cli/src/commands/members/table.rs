@@ -49,6 +49,8 @@ pub(super) fn members(members: &Membership) -> String {
         text.push_str("\nids of removed members, never reused: ");
         text.push_str(&abridged_ids(&members.former_ids));
     }
+    text.extend(link_lines(members));
+    text.extend(zone_lines(members));
     text.extend(feature_level_lines(members));
     match members.leader {
         Some(leader) if leader == members.node_id => {}
@@ -109,6 +111,30 @@ pub(super) fn health_summary(health: &Health) -> String {
         health.failure_tolerance_at_best
     ));
     lines.join("\n")
+}
+
+/// A line for each member that does not reach all others.
+fn link_lines(members: &Membership) -> impl Iterator<Item = String> {
+    members.members.iter().filter_map(|member| {
+        let unreached = member.unreached.as_ref().filter(|ids| !ids.is_empty())?;
+        Some(format!(
+            "\nmaster {} does not reach {}",
+            member.id,
+            abridged_ids(unreached)
+        ))
+    })
+}
+
+/// A line for each zone, with its members.
+fn zone_lines(members: &Membership) -> impl Iterator<Item = String> {
+    let mut ids_by_zone: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    for member in &members.members {
+        if let Some(zone) = &member.zone {
+            ids_by_zone.entry(zone).or_default().push(member.id);
+        }
+    }
+    let zones = ids_by_zone.into_iter();
+    zones.map(|(zone, ids)| format!("\nzone {zone}: {}", abridged_ids(&ids)))
 }
 
 /// The feature level, and what each member runs and supports.
@@ -222,6 +248,19 @@ mod tests {
         );
         assert!(rows[3].contains("learner"), "{text}");
         assert!(rows[1].contains("m.example:5060"), "{text}");
+    }
+
+    #[test]
+    fn missing_links_and_zones_follow_the_table() {
+        let mut some = three("h");
+        for (member, zone) in some.members.iter_mut().zip(["b", "a", "b"]) {
+            member.zone = Some(zone.to_owned());
+        }
+        some.members[0].unreached = Some(Vec::new());
+        some.members[1].unreached = Some(vec![1, 3]);
+        let text = members(&some);
+        let lines = "13\nmaster 2 does not reach 1, 3\nzone a: 2\nzone b: 1, 3\n";
+        assert!(text.contains(lines), "{text}");
     }
 
     #[test]
