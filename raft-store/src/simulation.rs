@@ -1,4 +1,4 @@
-//! The simulator's view of its masters: their disks, their votes, and the state of their Raft cores.
+//! The simulator's view of its masters: their disks, their votes, their timing, and the state of their Raft cores.
 
 pub use regency_log_engine::simulation::{
     DiskBehavior, DiskCounts, IgnoredSyncs, add_disk, cut_power, disk_counts, set_disk_behavior,
@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 
+use crate::Consensus;
 use crate::state::Raft;
 use crate::types::Vote;
 
@@ -25,6 +26,25 @@ pub fn take_sent_in_doubt() -> Option<&'static str> {
 
 pub(crate) fn sent_in_doubt(what: &'static str) {
     SENT_IN_DOUBT.set(Some(what));
+}
+
+/// Reports a delay of the replication thread that needs this stretch level. The timing follows if that is repeated, as
+/// on an overloaded machine.
+pub fn note_late_wake_up(master: &Consensus, level: u32) {
+    let timing = &master.inner.timing;
+    timing.note_late_wake_up(timing.tolerated_delay() * (1 << level));
+}
+
+/// The number of times that a master has doubled the timeouts that detect a failed leader.
+#[must_use]
+pub fn stretch_level(master: &Consensus) -> u32 {
+    master.inner.timing.level()
+}
+
+/// The highest stretch level of the default timing.
+#[must_use]
+pub fn stretch_level_max() -> u32 {
+    crate::Timing::default().level_max()
 }
 
 /// A vote that another master knows of.

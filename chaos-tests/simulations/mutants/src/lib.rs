@@ -22,6 +22,8 @@ pub enum Suite {
     Simulator,
     /// The simulator's whole clusters: the messages of leaders, and the ports of masters.
     Cluster,
+    /// The simulator's check of liveness: the rules that replace a leader, and the health of members.
+    Liveness,
 }
 
 macro_rules! mutants {

@@ -8,7 +8,7 @@ use regency_state::State;
 use regency_types::AgentEpoch;
 
 use crate::coverage::{Coverage, Event};
-use crate::fault::MASTERS;
+use crate::master::MASTERS_MAX;
 
 /// The rule that each master votes once in a term.
 const ONE_VOTE: &str = "one vote in a term";
@@ -41,14 +41,14 @@ pub(crate) struct Checker {
     /// For whom each master voted in each term, as far as another one knows.
     votes: BTreeMap<(u64, u64), u64>,
     /// Masters that ended, and whose core was not seen since.
-    ended: [bool; MASTERS],
+    ended: [bool; MASTERS_MAX],
     /// The term of each entry that any master knew to be committed.
     terms: BTreeMap<u64, u64>,
     /// The newest committed entry: term and index.
     committed: Option<(u64, u64)>,
     /// The state after an entry.
     digests: BTreeMap<u64, (u128, usize)>,
-    cores: [Option<CoreState>; MASTERS],
+    cores: [Option<CoreState>; MASTERS_MAX],
 }
 
 impl Checker {
@@ -242,11 +242,16 @@ impl Checker {
 
     /// The leader, as far as is known.
     pub(crate) fn leader(&self) -> Option<usize> {
-        let leading = (0..MASTERS).filter_map(|who| {
+        let leading = (0..MASTERS_MAX).filter_map(|who| {
             let core = self.cores[who].filter(|core| core.leads)?;
             Some((core.vote.0, who))
         });
         leading.max().map(|(_, who)| who)
+    }
+
+    /// The number of terms that had a leader.
+    pub(crate) fn n_leaders(&self) -> usize {
+        self.leaders.len()
     }
 
     /// A number that equal runs have in common.

@@ -1,7 +1,7 @@
 //! The deterministic simulator: masters on a simulated clock, network and disk. See `docs/contributing/testing.md`.
 //!
-//! There are two worlds. In that of Raft replication, invariants are checked after every step; [`cluster`] has whole
-//! masters.
+//! There are three worlds. In that of Raft replication, invariants are checked after every step; [`liveness`] puts the
+//! same masters under faults that last; [`cluster`] has whole masters.
 //!
 //! The consensus library, the log with its segment files, the state machine, snapshots and the calls between masters
 //! are the product's. One thread runs all of them. [`fault`] schedules faults, [`world`] injects them, [`master`] is a
@@ -19,15 +19,16 @@ mod cluster;
 mod coverage;
 mod fault;
 mod libc_overrides;
+mod liveness;
 mod master;
 mod mutants;
 mod run;
 mod world;
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::process::ExitCode;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -39,13 +40,13 @@ use crate::coverage::Coverage;
 use crate::run::Outcome;
 use crate::world::{Options, WorldKind};
 
-/// Runs three masters through failures, on a simulated clock, network and disk.
+/// Runs masters through failures, on a simulated clock, network and disk.
 #[derive(Debug, Parser)]
 struct Flags {
     /// The system to simulate.
     #[arg(long, value_enum, default_value_t)]
     world: WorldKind,
-    /// Number of seeds.
+    /// Number of seeds. In the check of liveness, each adds a random case to the enumerated ones.
     #[arg(long, default_value_t = 100)]
     seeds: u64,
     /// First seed.
@@ -57,7 +58,7 @@ struct Flags {
     /// Start no further seed after this many seconds. No limit by default.
     #[arg(long)]
     seconds_max: Option<u64>,
-    /// Print the full trace of the first seed.
+    /// Print the full trace of the first seed, or of --case.
     #[arg(long)]
     trace: bool,
     /// Omit the fault with this number, counted from 0, from each seed. May be repeated.
@@ -80,6 +81,15 @@ struct Flags {
     /// Print the outcome of the first seed in machine-readable form.
     #[arg(long, hide = true)]
     one: bool,
+    #[command(flatten)]
+    cases: liveness::Selection,
+}
+
+impl Flags {
+    /// The time after which no further run starts.
+    fn deadline(&self, begun: Instant) -> Option<Instant> {
+        begun.checked_add(Duration::from_secs(self.seconds_max?))
+    }
 }
 
 /// The data for which simulated disks ignore syncs.
@@ -100,6 +110,11 @@ fn main() -> anyhow::Result<ExitCode> {
         kind: flags.world,
         mutant: flags.mutant,
     };
+    let checks_liveness = options.kind == WorldKind::Liveness;
+    anyhow::ensure!(
+        checks_liveness || flags.cases.is_everything(),
+        "--case, --only and --quick need --world liveness"
+    );
     if flags.one || flags.trace {
         if flags.trace {
             tracing_subscriber::fmt()
@@ -107,7 +122,11 @@ fn main() -> anyhow::Result<ExitCode> {
                 .with_writer(std::io::stderr)
                 .init();
         }
-        let outcome = run::in_this_process(flags.from, &flags.without, options)?;
+        let outcome = if checks_liveness {
+            liveness::in_this_process(&flags.cases, options)?
+        } else {
+            run::in_this_process(flags.from, &flags.without, options)?
+        };
         if flags.one {
             println!("{}", serde_json::to_string(&outcome)?);
         } else {
@@ -118,6 +137,9 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     if flags.mutants {
         return mutants::hunt(&flags, options);
+    }
+    if checks_liveness {
+        return liveness::campaign(&flags, options);
     }
     campaign(&flags, options)
 }
@@ -150,7 +172,7 @@ fn campaign(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     match options.kind {
-        WorldKind::Raft => print!("{}", report.coverage),
+        WorldKind::Raft | WorldKind::Liveness => print!("{}", report.coverage),
         WorldKind::Cluster => {
             for (what, n) in &report.seen {
                 println!("{n:>12}  {what}");
@@ -165,7 +187,7 @@ fn campaign(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
         begun.elapsed().as_secs_f64(),
     );
     let missing = match options.kind {
-        WorldKind::Raft => report.coverage.missing(),
+        WorldKind::Raft | WorldKind::Liveness => report.coverage.missing(),
         WorldKind::Cluster => {
             let never = report.seen.iter().filter(|(_, n)| **n == 0);
             never.map(|(what, _)| what.as_str()).collect()
@@ -186,47 +208,33 @@ fn run_seeds(
     begun: Instant,
     on_seed_end: impl Fn() + Sync,
 ) -> Report {
-    let time_max = flags.seconds_max.map_or(Duration::MAX, Duration::from_secs);
-    let next = AtomicU64::new(flags.from);
-    let end = flags.from.saturating_add(flags.seeds);
+    let seeds = flags.from..flags.from.saturating_add(flags.seeds);
     let report = Mutex::new(Report::default());
-    let work = || {
-        while begun.elapsed() < time_max {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= end {
-                return;
+    run::in_parallel(seeds, flags.threads, flags.deadline(begun), |seed| {
+        let outcome = run::in_child_process(seed, &flags.without, options);
+        on_seed_end();
+        let mut report = report.lock().unwrap_or_else(|e| e.into_inner());
+        let outcome = match outcome {
+            Ok(outcome) => outcome,
+            Err(trouble) => {
+                report.trouble.get_or_insert(trouble);
+                return ControlFlow::Break(());
             }
-            let outcome = run::in_child_process(seed, &flags.without, options);
-            on_seed_end();
-            let mut report = report.lock().unwrap_or_else(|e| e.into_inner());
-            let outcome = match outcome {
-                Ok(outcome) => outcome,
-                Err(trouble) => {
-                    report.trouble.get_or_insert(trouble);
-                    next.store(end, Ordering::Relaxed);
-                    return;
-                }
-            };
-            report.n_seeds += 1;
-            report.simulated_ms += outcome.simulated_ms;
-            report.answered += outcome.answered;
-            report.coverage.join(&outcome.coverage());
-            for (what, n) in &outcome.seen {
-                *report.seen.entry(what.clone()).or_default() += n;
-            }
-            let first = report.found.as_ref().is_none_or(|(found, _)| seed < *found);
-            if outcome.violation.is_some() {
-                next.store(end, Ordering::Relaxed);
-                if first {
-                    report.found = Some((seed, outcome));
-                }
-            }
+        };
+        report.n_seeds += 1;
+        report.simulated_ms += outcome.simulated_ms;
+        report.answered += outcome.answered;
+        report.coverage.join(&outcome.coverage());
+        for (what, n) in &outcome.seen {
+            *report.seen.entry(what.clone()).or_default() += n;
         }
-    };
-    std::thread::scope(|scope| {
-        for _ in 0..flags.threads.max(1) {
-            scope.spawn(work);
+        if outcome.violation.is_none() {
+            return ControlFlow::Continue(());
         }
+        if report.found.as_ref().is_none_or(|(found, _)| seed < *found) {
+            report.found = Some((seed, outcome));
+        }
+        ControlFlow::Break(())
     });
     report.into_inner().unwrap_or_else(|e| e.into_inner())
 }
@@ -243,8 +251,8 @@ fn explain(seed: u64, outcome: &Outcome, flags: &Flags, options: Options) -> any
         .map_or_else(String::new, |mutant| format!(" --mutant {}", mutant.name()));
     println!("seed {seed} breaks {rule}: {what}\n");
     let world = match options.kind {
-        WorldKind::Raft => "",
-        WorldKind::Cluster => " --world cluster",
+        WorldKind::Raft => String::new(),
+        other => format!(" --world {}", other.name()),
     };
     println!("again: cargo run -p regency-sim --{world} --from {seed} --seeds 1{lie}{mutant}\n");
     if flags.no_shrink {

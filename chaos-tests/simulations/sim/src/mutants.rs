@@ -6,7 +6,7 @@ use std::time::Instant;
 use regency_mutants::{IN_THE_PRODUCT, Mutant, Suite};
 
 use crate::world::{Options, WorldKind};
-use crate::{Flags, run_seeds};
+use crate::{Flags, liveness, run_seeds};
 
 const NO_DEFECTS: &str =
     "this program has no defects; chaos-tests/simulations/mutants/run builds one that has";
@@ -24,6 +24,23 @@ pub(crate) fn select(options: Options) {
     regency_mutants::select(options.mutant);
 }
 
+/// Runs until an invariant is violated. Returns the number of runs, and the invariant with a description.
+fn first_violation(
+    flags: &Flags,
+    options: Options,
+    begun: Instant,
+) -> anyhow::Result<(u64, Option<(String, String)>)> {
+    if options.kind == WorldKind::Liveness {
+        return liveness::first_violation(flags, options, begun);
+    }
+    let report = run_seeds(flags, options, begun, || {});
+    if let Some(trouble) = report.trouble {
+        return Err(trouble);
+    }
+    let violation = report.found.and_then(|(_, outcome)| outcome.violation);
+    Ok((report.n_seeds, violation))
+}
+
 /// Runs seeds with each mutant until an invariant is violated, and prints a table as in `docs/contributing/testing.md`. The limits
 /// of the flags apply to each mutant.
 pub(crate) fn hunt(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> {
@@ -34,6 +51,7 @@ pub(crate) fn hunt(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> 
     let suite = match options.kind {
         WorldKind::Raft => Suite::Simulator,
         WorldKind::Cluster => Suite::Cluster,
+        WorldKind::Liveness => Suite::Liveness,
     };
     for mutant in Mutant::for_suite(suite) {
         let options = Options {
@@ -41,11 +59,7 @@ pub(crate) fn hunt(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> 
             ..options
         };
         let begun = Instant::now();
-        let report = run_seeds(flags, options, begun, || {});
-        if let Some(trouble) = report.trouble {
-            return Err(trouble);
-        }
-        let rule = report.found.and_then(|(_, outcome)| outcome.violation);
+        let (n_runs, rule) = first_violation(flags, options, begun)?;
         if let Some((rule, message)) = &rule {
             anyhow::ensure!(
                 rule != crate::run::TIME_LIMIT_RULE,
@@ -60,10 +74,11 @@ pub(crate) fn hunt(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> 
             mutant.name(),
             mutant.what().trim_end_matches('.'),
             rule.map_or_else(|| "NOT FOUND".to_owned(), |(rule, _)| rule),
-            report.n_seeds,
+            n_runs,
             begun.elapsed().as_secs_f64(),
         );
     }
+    anyhow::ensure!(n > 0, "no defect is listed under the suite {suite:?}");
     println!("{n_found} of {n} defects were found");
     Ok(if n_found == n {
         ExitCode::SUCCESS

@@ -2,21 +2,25 @@
 //! its seed.
 
 use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use regency_raft_store::simulation::IgnoredSyncs;
 use serde::{Deserialize, Serialize};
 
+use crate::checker::Checker;
 use crate::cluster;
 use crate::coverage::Coverage;
 use crate::fault::{Step, schedule};
 use crate::libc_overrides;
+use crate::liveness::Recovery;
 use crate::mutants;
-use crate::world::{Options, World, WorldKind};
+use crate::world::{Options, SEED_SETUP, World, WorldKind};
 
 /// Limit of a run in real time.
 const REAL_TIME_MAX: Duration = Duration::from_secs(600);
@@ -37,9 +41,25 @@ pub(crate) struct Outcome {
     pub(crate) seen: BTreeMap<String, u64>,
     pub(crate) simulated_ms: u64,
     pub(crate) answered: u64,
+    /// The measurements of a case of the check of liveness.
+    pub(crate) recovery: Option<Recovery>,
 }
 
 impl Outcome {
+    /// The outcome of a run of the Raft simulation.
+    pub(crate) fn from_record(record: &Checker) -> Self {
+        let violation = record.violation.as_ref();
+        Self {
+            violation: violation.map(|v| (v.rule.clone(), v.what.clone())),
+            fingerprint: record.fingerprint(),
+            trace: record.trace.clone(),
+            counts: record.coverage.to_counts(),
+            simulated_ms: record.now_ms,
+            answered: record.answered.len() as u64,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn coverage(&self) -> Coverage {
         Coverage::from_counts(&self.counts)
     }
@@ -76,11 +96,33 @@ pub(crate) fn describe_steps(
 /// The messages of all panics, including those in tasks.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// Runs in this process, which is a simulator from then on.
+/// Runs the faults of a seed in this process, which is a simulator from then on.
 pub(crate) fn in_this_process(
     seed: u64,
     without: &[usize],
     options: Options,
+) -> anyhow::Result<Outcome> {
+    let without = without.to_vec();
+    simulate(seed, options, move || {
+        if options.kind == WorldKind::Cluster {
+            return cluster::run(
+                seed,
+                &without,
+                options.ignored_syncs,
+                libc_overrides::set_now,
+            );
+        }
+        let mut world = World::new(seed, options, SEED_SETUP, libc_overrides::set_now)?;
+        world.run(&steps(seed, &without));
+        Ok(Outcome::from_record(&world.shared.record.borrow()))
+    })
+}
+
+/// Makes this process a simulator, and calls `run` in it.
+pub(crate) fn simulate(
+    seed: u64,
+    options: Options,
+    run: impl FnOnce() -> anyhow::Result<Outcome> + Send + 'static,
 ) -> anyhow::Result<Outcome> {
     std::panic::set_hook(Box::new(|info| {
         let mut panics = PANICS.lock().unwrap_or_else(|e| e.into_inner());
@@ -92,19 +134,10 @@ pub(crate) fn in_this_process(
         regency_telemetry::install_metrics()?;
     }
     libc_overrides::begin(seed);
-    let without = without.to_vec();
     // A new thread: it draws the keys of its hash maps from the seed.
     let thread = std::thread::spawn(move || {
         regency_runtime::simulation::simulate();
-        let outcome = match options.kind {
-            WorldKind::Raft => replication(seed, &without, options),
-            WorldKind::Cluster => cluster::run(
-                seed,
-                &without,
-                options.ignored_syncs,
-                libc_overrides::set_now,
-            ),
-        };
+        let outcome = run();
         let panics = std::mem::take(&mut *PANICS.lock().unwrap_or_else(|e| e.into_inner()));
         let mut outcome = outcome?;
         if outcome.violation.is_none()
@@ -139,52 +172,55 @@ pub(crate) fn disks() -> anyhow::Result<tempfile::TempDir> {
     made.context("cannot make a directory for disks")
 }
 
-fn replication(seed: u64, without: &[usize], options: Options) -> anyhow::Result<Outcome> {
-    let mut world = World::new(seed, options, libc_overrides::set_now)?;
-    world.run(&steps(seed, without));
-    let record = world.shared.record.borrow();
-    let violation = record.violation.as_ref();
-    Ok(Outcome {
-        violation: violation.map(|v| (v.rule.clone(), v.what.clone())),
-        fingerprint: record.fingerprint(),
-        trace: record.trace.clone(),
-        counts: record.coverage.to_counts(),
-        seen: BTreeMap::new(),
-        simulated_ms: record.now_ms,
-        answered: record.answered.len() as u64,
-    })
+/// Calls `work` with the numbers in order, on several threads, until it breaks or the deadline has passed.
+pub(crate) fn in_parallel(
+    numbers: Range<u64>,
+    n_threads: usize,
+    deadline: Option<Instant>,
+    work: impl Fn(u64) -> ControlFlow<()> + Sync,
+) {
+    let next = AtomicU64::new(numbers.start);
+    let take_numbers = || {
+        while deadline.is_none_or(|deadline| Instant::now() < deadline) {
+            let number = next.fetch_add(1, Ordering::Relaxed);
+            if number >= numbers.end {
+                return;
+            }
+            if work(number).is_break() {
+                next.store(numbers.end, Ordering::Relaxed);
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..n_threads.max(1) {
+            scope.spawn(take_numbers);
+        }
+    });
 }
 
-/// Runs in another process.
+/// Runs the faults of a seed in another process.
 pub(crate) fn in_child_process(
     seed: u64,
     without: &[usize],
     options: Options,
 ) -> anyhow::Result<Outcome> {
-    let program = std::env::current_exe().context("cannot find this program")?;
-    in_child_process_of(&program, seed, without, options)
+    let mut flags = vec![format!("--from={seed}")];
+    flags.extend(without.iter().map(|nth| format!("--without={nth}")));
+    child_outcome(&flags, options)
 }
 
-fn in_child_process_of(
-    program: &Path,
-    seed: u64,
-    without: &[usize],
-    options: Options,
-) -> anyhow::Result<Outcome> {
+/// Starts this program with the flags that select one run, and waits for its outcome.
+pub(crate) fn child_outcome(flags: &[String], options: Options) -> anyhow::Result<Outcome> {
+    let program = std::env::current_exe().context("cannot find this program")?;
     let output = tempfile::tempfile().context("cannot make a file")?;
     let mut command = Command::new(program);
     command
-        .args(["--one", "--from", &seed.to_string()])
+        .args(["--one", "--world", options.kind.name()])
+        .args(flags)
         .stdin(Stdio::null())
         .stdout(output.try_clone()?);
-    for nth in without {
-        command.args(["--without", &nth.to_string()]);
-    }
     if let Some(lies) = lies_flag_value(options.ignored_syncs) {
         command.args(["--lies", lies]);
-    }
-    if options.kind == WorldKind::Cluster {
-        command.args(["--world", "cluster"]);
     }
     if let Some(mutant) = options.mutant {
         command.args(["--mutant", mutant.name()]);
@@ -210,7 +246,7 @@ fn in_child_process_of(
     };
     anyhow::ensure!(
         status.success(),
-        "the simulator of seed {seed} ended with {status}"
+        "the simulator with {flags:?} ended with {status}"
     );
     let text = read_all(output)?;
     serde_json::from_str(&text).context("the simulator says something else")

@@ -1,4 +1,4 @@
-//! The main loop of the Raft simulation: three masters and their network, fault injection, and the final recovery.
+//! The main loop of the Raft simulation: the masters and their network, fault injection, and the final recovery.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -12,14 +12,14 @@ use turmoil::{Builder, Sim};
 
 use crate::coverage::Event;
 use crate::fault::{FAULTY_MS, Fault, MASTERS, Step};
-use crate::master::{self, MasterRequest, MasterSpec, Shared, host};
+use crate::master::{self, MasterRequest, MasterSpec, Setup, Shared, host};
 
 /// One step of the simulation.
 const TICK: Duration = Duration::from_millis(1);
 /// Latency of messages when nothing is wrong.
 const LATENCY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
 /// Time limit of the first election, in milliseconds.
-const BEGIN_MS: u64 = 20_000;
+pub(crate) const BEGIN_MS: u64 = 20_000;
 /// Time limit of the recovery, in milliseconds.
 const HEAL_MS: u64 = 20_000;
 /// Further time for the recovery if a snapshot is still being sent at that limit, in milliseconds.
@@ -35,6 +35,15 @@ const WRITING: Duration = Duration::from_millis(15);
 /// Longest wait for such a master to write.
 const WRITING_WAIT_MS: u64 = 100;
 
+/// The masters and clients under the faults of a seed.
+pub(crate) const SEED_SETUP: Setup = Setup {
+    n_masters: MASTERS,
+    short_log: true,
+    reads: true,
+    large_writes: false,
+    pause_factor: 1,
+};
+
 /// The system to simulate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum WorldKind {
@@ -43,6 +52,19 @@ pub(crate) enum WorldKind {
     Raft,
     /// Whole masters, with clients at their ports.
     Cluster,
+    /// Raft replication under faults that last: writes must resume.
+    Liveness,
+}
+
+impl WorldKind {
+    /// Its value of `--world`.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Raft => "raft",
+            Self::Cluster => "cluster",
+            Self::Liveness => "liveness",
+        }
+    }
 }
 
 /// The parameters of a run besides its seed.
@@ -76,7 +98,7 @@ struct PendingKill {
 
 /// The simulation.
 pub(crate) struct World {
-    sim: Sim<'static>,
+    pub(crate) sim: Sim<'static>,
     pub(crate) shared: Rc<Shared>,
     dirs: Vec<PathBuf>,
     rng: Rng,
@@ -89,7 +111,12 @@ pub(crate) struct World {
 
 impl World {
     /// A world with masters that were never started before.
-    pub(crate) fn new(seed: u64, options: Options, set_now: fn(Duration)) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        seed: u64,
+        options: Options,
+        setup: Setup,
+        set_now: fn(Duration),
+    ) -> anyhow::Result<Self> {
         let root = crate::run::disks()?;
         let mut sim = Builder::new()
             .rng_seed(seed)
@@ -102,7 +129,7 @@ impl World {
             .build();
         let shared = Rc::new(Shared::default());
         let mut dirs = Vec::new();
-        for who in 0..MASTERS {
+        for who in 0..setup.n_masters {
             let dir = root.path().join(host(who));
             std::fs::create_dir(&dir)?;
             simulation::add_disk(&dir)?;
@@ -111,6 +138,7 @@ impl World {
                 who,
                 dir: dir.clone(),
                 seed: seed.wrapping_mul(31).wrapping_add(who as u64),
+                setup,
             };
             dirs.push(dir);
             let shared = Rc::clone(&shared);
@@ -136,12 +164,16 @@ impl World {
         })
     }
 
-    fn now_ms(&self) -> u64 {
+    fn n_masters(&self) -> usize {
+        self.dirs.len()
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.sim.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Runs one step and checks all invariants. Returns `false` when one is violated.
-    fn step(&mut self) -> bool {
+    pub(crate) fn step(&mut self) -> bool {
         (self.set_now)(self.sim.elapsed() + TICK);
         let stepped = self.sim.step();
         let now_ms = self.now_ms();
@@ -162,7 +194,12 @@ impl World {
     }
 
     /// Steps until something holds. `false` when a rule is broken or it takes too long.
-    fn step_until(&mut self, what: &str, for_ms: u64, holds: impl Fn(&Self) -> bool) -> bool {
+    pub(crate) fn step_until(
+        &mut self,
+        what: &str,
+        for_ms: u64,
+        holds: impl Fn(&Self) -> bool,
+    ) -> bool {
         let until_ms = self.now_ms() + for_ms;
         while !holds(self) {
             if self.now_ms() >= until_ms {
@@ -189,7 +226,7 @@ impl World {
         }
     }
 
-    fn n_answered(&self) -> usize {
+    pub(crate) fn n_answered(&self) -> usize {
         self.shared.record.borrow().answered.len()
     }
 
@@ -221,7 +258,7 @@ impl World {
         self.shared.record.borrow_mut().coverage.hit(event);
     }
 
-    fn leader(&self) -> Option<usize> {
+    pub(crate) fn leader(&self) -> Option<usize> {
         self.shared.record.borrow().leader()
     }
 
@@ -238,7 +275,7 @@ impl World {
                 }
             }
             Fault::KillWhileWriting { who, down_ms } => {
-                simulation::set_disk_behavior(&self.dirs[who], pace(self.options, WRITING));
+                self.delay_disk(who, WRITING);
                 self.armed.push(PendingKill {
                     who,
                     waits: simulation::disk_counts(&self.dirs[who]).waits,
@@ -255,7 +292,7 @@ impl World {
             }
             Fault::Blackout { down_ms } => {
                 self.count_event(Event::Blackout);
-                for who in 0..MASTERS {
+                for who in 0..self.n_masters() {
                     // One that is down already comes back when it was going to.
                     if self.end(who) {
                         let in_ms = down_ms + self.rng.below(200);
@@ -294,8 +331,7 @@ impl World {
                 self.undo_later(for_ms, Undo::Speed(a, b));
             }
             Fault::SlowDisk { who, ms, for_ms } => {
-                let delay = Duration::from_millis(ms);
-                simulation::set_disk_behavior(&self.dirs[who], pace(self.options, delay));
+                self.delay_disk(who, Duration::from_millis(ms));
                 self.undo_later(for_ms, Undo::Disk(who));
             }
             Fault::InlineDisk { who, for_ms } => {
@@ -324,16 +360,21 @@ impl World {
         }
     }
 
+    /// Lets each write of a master's log that begins from now on take this long.
+    pub(crate) fn delay_disk(&self, who: usize, delay: Duration) {
+        simulation::set_disk_behavior(&self.dirs[who], pace(self.options, delay));
+    }
+
     fn isolate(&mut self, who: usize, for_ms: u64) {
         self.count_event(Event::Isolated);
-        for other in (0..MASTERS).filter(|other| *other != who) {
+        for other in (0..self.n_masters()).filter(|other| *other != who) {
             self.sim.partition(host(who), host(other));
             self.undo_later(for_ms, Undo::Link(who, other));
         }
     }
 
     /// Kills a master. `false` when it does not run.
-    fn end(&mut self, who: usize) -> bool {
+    pub(crate) fn end(&mut self, who: usize) -> bool {
         if !self.sim.is_host_running(host(who)) {
             return false;
         }
@@ -374,7 +415,7 @@ impl World {
     }
 
     /// `false` when that master does not run.
-    fn order(&self, who: usize, order: MasterRequest) -> bool {
+    pub(crate) fn order(&self, who: usize, order: MasterRequest) -> bool {
         let running = self.shared.running(who);
         running.is_some_and(|running| running.orders.send(order).is_ok())
     }
@@ -394,20 +435,18 @@ impl World {
                 self.sim
                     .set_link_max_message_latency(host(a), host(b), LATENCY.1);
             }
-            Undo::Disk(who) => {
-                simulation::set_disk_behavior(&self.dirs[who], pace(self.options, Duration::ZERO));
-            }
+            Undo::Disk(who) => self.delay_disk(who, Duration::ZERO),
         }
     }
 
     /// Ends all faults.
-    fn heal(&mut self) -> bool {
+    pub(crate) fn heal(&mut self) -> bool {
         self.shared.record.borrow_mut().log_line("---- faults end");
         self.armed.clear();
         for (_, undo) in std::mem::take(&mut self.undo) {
             self.undo(undo);
         }
-        for who in 0..MASTERS {
+        for who in 0..self.n_masters() {
             self.undo(Undo::Disk(who));
             self.undo(Undo::Start(who));
         }
@@ -415,9 +454,9 @@ impl World {
     }
 
     /// Whether all masters run, and have applied their whole logs up to the same entry.
-    fn logs_are_equal(&self) -> bool {
+    pub(crate) fn logs_are_equal(&self) -> bool {
         let masters = self.shared.masters.borrow();
-        let mut applied = masters.iter().map(|running| {
+        let mut applied = masters[..self.n_masters()].iter().map(|running| {
             let core = running.as_ref()?.consensus.core_state();
             (core.applied?.1 == core.last_log?).then_some(core.applied)
         });
@@ -428,7 +467,7 @@ impl World {
     fn leader_sends_snapshot(&self) -> bool {
         let leader = self.leader().and_then(|who| self.shared.running(who));
         leader.is_some_and(|leader| {
-            (1..=MASTERS as u64)
+            (1..=self.n_masters() as u64)
                 .any(|node| leader.consensus.snapshot_sending(NodeId(node)).is_some())
         })
     }
@@ -448,13 +487,13 @@ impl World {
     }
 
     /// Stops the writes and checks that all masters converge to the same state, which holds every acknowledged write.
-    fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         *self.shared.quiet.borrow_mut() = true;
         if !self.await_equal_logs() {
             return;
         }
         let n = self.n_answered();
-        for who in 0..MASTERS {
+        for who in 0..self.n_masters() {
             let Some(running) = self.shared.running(who) else {
                 continue;
             };

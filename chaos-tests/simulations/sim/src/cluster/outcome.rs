@@ -55,6 +55,7 @@ pub(super) fn from_report(report: &Report, counts: &FaultCounts, simulated_ms: u
         seen: event_counts(report, counts),
         simulated_ms,
         answered: written(history),
+        recovery: None,
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::process::{Command, Output};
 
-fn sim(flags: &[&str]) -> Output {
+pub(crate) fn sim(flags: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_sim"))
         .args(flags)
         .output()
         .expect("the program runs")
 }
 
-fn text(output: &Output) -> String {
+pub(crate) fn text(output: &Output) -> String {
     format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
