@@ -1,4 +1,4 @@
-//! Tests of the check of liveness: it is deterministic, and sees an outage.
+//! Tests of the check of liveness: it is deterministic and sees an outage, and the masters pass its quick cases.
 
 use serde_json::Value;
 
@@ -25,4 +25,11 @@ fn no_write_is_seen_where_no_master_can_commit() {
     assert_eq!(outcome["violation"], Value::Null, "{outcome:#}");
     let resumed = outcome["recovery"].get("resumed_ms");
     assert_eq!(resumed, Some(&Value::Null), "{outcome:#}");
+}
+
+#[test]
+#[ignore = "a campaign of .ci/run"]
+fn a_sound_majority_writes_under_faults_that_last() {
+    let output = sim(&["--world", "liveness", "--quick"]);
+    assert!(output.status.success(), "{}", text(&output));
 }
