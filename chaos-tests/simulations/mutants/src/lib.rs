@@ -318,6 +318,14 @@ mutants! {
         /// A resumed event stream skips an event.
         SkipEvent,
     }
+    Liveness {
+        /// A leader that commits nothing leads on as long as a majority answers.
+        LeadOnWithoutProgress,
+        /// A member that answers but stores nothing counts as healthy.
+        CountStalledMembers,
+        /// A leader that has stepped down still asks its followers to confirm reads.
+        ReadsBreakSilence,
+    }
 }
 
 /// The index of the selected mutant plus one; 0 for none.
