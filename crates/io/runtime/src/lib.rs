@@ -8,6 +8,7 @@ pub mod address;
 pub mod backoff;
 pub mod clock;
 pub mod completion;
+pub mod dial;
 pub mod files;
 pub mod huge_pages;
 pub mod ids;
@@ -15,6 +16,7 @@ pub mod memory;
 pub mod net;
 pub mod shutdown;
 pub mod simulation;
+pub mod sockets;
 pub mod tasks;
 pub mod text;
 
