@@ -139,7 +139,7 @@ fn add_app_releases(
 /// The plan for one part of a change. `change` is written to the log, and `descriptions` explain it to the operator in
 /// the response.
 ///
-/// Only the last part stores its result for retries, because the client sends the same idempotency key again for the
+/// Only the last part stores its result for retries, because commands of 0.4.0 send the same idempotency key again for the
 /// remaining parts, and would otherwise get the first result back.
 fn partial_plan(
     action: &'static str,

@@ -6,6 +6,8 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use axum::http::HeaderMap;
+use axum::http::request::Parts;
 use regency_auth::SecretDigest;
 use regency_state::model::Document;
 use regency_state::{DocumentWrite, FEATURE_LEVEL_SHARED_STORE, State};
@@ -49,6 +51,12 @@ pub(crate) struct RequestIdentity {
     request: String,
 }
 
+/// The client's key.
+pub(crate) fn idempotency_key(headers: &HeaderMap) -> Option<&str> {
+    let key = headers.get("idempotency-key")?.to_str().ok();
+    key.filter(|key| !key.is_empty())
+}
+
 fn digest(bytes: &[u8]) -> String {
     SecretDigest::new(bytes).to_hex()[..DIGEST_DIGITS].to_owned()
 }
@@ -60,7 +68,17 @@ fn decode_unexpired(document: &Document, now: ClusterTime) -> Option<Receipt> {
 }
 
 impl RequestIdentity {
-    pub(crate) fn new(principal: Option<&str>, key: &str, request_line: &str, body: &[u8]) -> Self {
+    pub(crate) fn from_request(
+        principal: Option<&str>,
+        key: &str,
+        head: &Parts,
+        body: &[u8],
+    ) -> Self {
+        let target = head.uri.path_and_query().map_or("", |it| it.as_str());
+        Self::new(principal, key, &format!("{} {target}", head.method), body)
+    }
+
+    fn new(principal: Option<&str>, key: &str, request_line: &str, body: &[u8]) -> Self {
         Self {
             principal: principal.map(str::to_owned),
             document_key: KIND.prefix.to_owned()

@@ -37,8 +37,7 @@ const REDIRECTS_MAX: usize = 2;
 
 /// A client for the masters of one cluster.
 ///
-/// All its requests have the same idempotency key, by which `/v2` distinguishes a retry from a new request with the
-/// same content. Use one client for each command of a user.
+/// All copies of a request have the same idempotency key, by which the leader carries out only one of them.
 #[derive(Debug, Clone)]
 pub struct OperatorClient {
     pub(crate) masters: Vec<String>,
@@ -52,7 +51,6 @@ pub struct OperatorClient {
     pub(crate) is_pinned: bool,
     /// Whether a background task is about to read the list of masters again.
     pub(crate) is_refresh_scheduled: Arc<AtomicBool>,
-    idempotency_key: String,
 }
 
 /// The error of a request that any master can serve.
@@ -132,7 +130,6 @@ impl OperatorClient {
             masters,
             http,
             leader_timeout: RETRY_TIMEOUT,
-            idempotency_key: format!("{:032x}", rand::random::<u128>()),
         }
     }
 
@@ -198,8 +195,8 @@ impl OperatorClient {
             .await
     }
 
-    /// Sends a v1 operator call that writes. It may be sent more than once: if it is not idempotent, see
-    /// `may_be_done` of [`CallError::Refused`].
+    /// Sends a v1 operator call that writes. Masters of 0.4.0 and earlier ignore its idempotency key, and may refuse a
+    /// repetition: see `may_be_done` of [`CallError::Refused`].
     pub async fn write_call(&self, call: &Value) -> Result<(), CallError> {
         self.send_until_answered(&Method::POST, V1_PATH, Some(call))
             .await?;
@@ -227,13 +224,13 @@ impl OperatorClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(String, Bytes), CallError> {
-        // The idempotency key is shared by all requests of this client, but this id only by the attempts of this one.
-        // So it identifies a retry even after other changes to the same app.
+        // The masters keep one receipt for each key. If requests shared a key, a late copy of one would be carried out
+        // after the next. The same value as request id identifies a retry even after other changes to the same app.
         let request_id = format!("{:032x}", rand::random::<u128>());
         let request = &Request::new(method.clone(), path, ATTEMPT_TIMEOUT)
             .json(body)
             .header("accept", JSON)
-            .header("idempotency-key", &self.idempotency_key)
+            .header("idempotency-key", &request_id)
             .header("regency-request-id", &request_id)
             .wait_for_rate_limit();
         let start = Instant::now();

@@ -152,6 +152,17 @@ async fn a_request_is_retried_with_the_same_key_until_there_is_a_leader() {
 }
 
 #[tokio::test]
+async fn each_request_has_a_key_of_its_own() {
+    let master = MockMaster::leader(&[Reply::Status(200, "")]).await;
+    let client = master.client();
+    for _ in 0..2 {
+        client.write_call(&json!({})).await.unwrap();
+    }
+    let requests = master.requests();
+    assert_ne!(requests[0].1, requests[1].1);
+}
+
+#[tokio::test]
 async fn a_refusal_is_not_retried_and_reports_an_earlier_unknown_outcome() {
     let master = MockMaster::leader(&[
         Reply::Status(503, "timed out"),

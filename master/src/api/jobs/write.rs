@@ -149,7 +149,7 @@ fn needs_receipt(request: &Request, subject: &ResponseSubject, context: &Request
         ResponseSubject::Job(_) | ResponseSubject::Backfilled(_) | ResponseSubject::Budget(_) => {
             true
         }
-        // No receipt while runs remain: `regency job stop` sends the same key again for them.
+        // No receipt while runs remain: `regency job stop` of 0.4.0 sends the same key again for them.
         ResponseSubject::Stopped(stopped) => stopped.remaining == 0,
     }
 }

@@ -35,6 +35,7 @@ mod operations;
 mod parameters;
 mod quota;
 mod reads;
+mod receipts;
 mod reply;
 mod scrape;
 mod system_stats;
@@ -57,6 +58,7 @@ pub(crate) use live::LiveContext;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Response, StatusCode};
+use axum::middleware::map_request;
 use axum::routing::{MethodRouter, any};
 use regency_auth::Caller;
 use regency_raft_store::ProposeError;
@@ -115,7 +117,7 @@ pub trait OperatorContext: Clone + Send + Sync + 'static {
     /// The condition that is not met yet.
     fn ready(&self) -> Result<(), Unavailable>;
 
-    /// Checks that writes can be committed, as far as this master knows.
+    /// Checks that there is a leader and writes can be committed, as far as this master knows.
     ///
     /// # Errors
     /// The reason why they cannot.
@@ -182,7 +184,9 @@ pub fn routes<C: OperatorContext>() -> Router<C> {
     let router = maintenance::routes(router);
     // Endless event streams are not compressed.
     let compressed = SizeAbove::new(COMPRESSED_BYTES_MIN).and(events::is_finite);
-    router.layer(CompressionLayer::new().compress_when(compressed))
+    router
+        .layer(map_request(receipts::attach_identity))
+        .layer(CompressionLayer::new().compress_when(compressed))
 }
 
 /// A 404 with the body that Mesos sends.

@@ -24,7 +24,7 @@ use crate::api::error::ProposalFailure;
 use crate::api::forward::REQUEST_ID;
 use crate::api::spawn_on_read_pool;
 use crate::documents::kind_of;
-use crate::documents::receipts::{RecordedResult, RequestIdentity};
+use crate::documents::receipts::{RecordedResult, RequestIdentity, idempotency_key};
 use crate::write_queue::{Change, PlanBase, WriteFailure};
 
 /// Time for which a request is retried.
@@ -111,7 +111,7 @@ impl<E: Into<WorkloadError>> From<E> for AttemptError {
 impl RequestContext {
     /// The client's key.
     pub(in crate::api) fn idempotency_key(&self) -> Option<&str> {
-        self.header("idempotency-key").filter(|key| !key.is_empty())
+        idempotency_key(&self.head.headers)
     }
 
     /// The client's idempotency key, or else the request id, which stays the same when a master forwards the request
@@ -127,16 +127,10 @@ impl RequestContext {
         rules: impl Into<WriteRules>,
         make_plan: impl Fn(&Self, &mut PlanBase) -> Result<WritePlan<T>, Error> + Send + Sync + 'static,
     ) -> impl Future<Output = Result<WriteOutcome<T>, WorkloadError>> {
-        let target = self
-            .head
-            .uri
-            .path_and_query()
-            .map_or("", |target| target.as_str());
-        let request_line = format!("{} {target}", self.head.method);
-        let identity = RequestIdentity::new(
+        let identity = RequestIdentity::from_request(
             self.caller().principal(),
             &self.request_key(),
-            &request_line,
+            &self.head,
             &self.body,
         );
         let request = self.clone();
