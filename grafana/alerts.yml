@@ -626,6 +626,17 @@ groups:
           description: Agents reach another master. Check the firewall. See `regency status`.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/leader-isolated.md'
 
+      - alert: RegencyForwardingFails
+        expr: >-
+          max by (subject) (regency:problem:present{problem="forwarding-fails"})
+          unless on() regency:page:firing
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A master cannot forward requests to the leader ({{ $labels.subject }})'
+          description: Writes that are sent to it fail. Check the firewall. See `regency status`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/forwarding-fails.md'
+
       - alert: RegencyBackupOld
         expr: >-
           max by (subject) (regency:problem:present{problem="backup-old"})

@@ -76,6 +76,24 @@ tests:
               description: Launches and kills wait there. See `regency status`.
               runbook_url: deploy/runbooks/agent-outbox-stalled.md
       - { alertname: RegencyAgentOutboxStalled, eval_time: 22m }
+  - name: forwarding-fails
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - series: 'regency_master_problem{instance="m1", problem="forwarding-fails", subject="master 2"}'
+        values: _x5 1x12 stale
+    alert_rule_test:
+      - { alertname: RegencyForwardingFails, eval_time: 5m }
+      - alertname: RegencyForwardingFails
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: master 2 }
+            exp_annotations:
+              summary: A master cannot forward requests to the leader (master 2)
+              description: Writes that are sent to it fail. Check the firewall. See `regency status`.
+              runbook_url: deploy/runbooks/forwarding-fails.md
+      - { alertname: RegencyForwardingFails, eval_time: 22m }
   - name: leader-isolated
     interval: 1m
     input_series:

@@ -410,6 +410,7 @@ PROBLEMS = [
         where=SUBJECT,
     ),
     Problem(TICKET, "No agent reaches the leader", subjects("leader-isolated"), "leader-isolated", where=SUBJECT),
+    Problem(TICKET, "A master cannot forward", subjects("forwarding-fails"), "forwarding-fails", where=SUBJECT),
     Problem(TICKET, "No recent backup", subjects("backup-old"), "backup-old"),
     Problem(TICKET, "A secret cannot be read", subjects("secret-unreadable"), "secret-unreadable", where=SUBJECT),
     Problem(

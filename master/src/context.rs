@@ -12,6 +12,7 @@ use regency_state::State;
 use regency_tls::Tls;
 use regency_types::FrameworkId;
 use regency_workload::store::{Capacity, Store, StoreSize};
+use tokio::sync::{Notify, watch};
 
 use crate::clusters::{PeerClusters, PeerRounds};
 use crate::documents::UnreadableDocuments;
@@ -65,6 +66,10 @@ pub(crate) struct MasterComponents {
     pub(crate) leader: LeaderWatch,
     /// Says whether this master may respond as leader at this moment.
     pub(crate) gate: ServingGate,
+    /// The last finding of `leader_loss`.
+    pub(crate) is_leader_lost: watch::Sender<bool>,
+    /// Notified when a request that this master forwarded to the leader got no answer.
+    pub(crate) unanswered_forward: Arc<Notify>,
     pub(crate) identity: Arc<MasterIdentity>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) ids: Arc<dyn IdGenerator>,

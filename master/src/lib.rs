@@ -9,6 +9,7 @@
 //! | `web` | HTML pages |
 //! | [`api`], `rpc`, `zk_facade` | protocols: HTTP for clients, gRPC for agents, ZooKeeper for leader discovery |
 //! | `problems`, `event_log` | what operators read in the status and in the log |
+//! | `leader_loss` | whether this master has been without a leader for too long |
 //! | `context` | the handles that request handlers share |
 //! | `write_queue`, `documents` | the entries that requests share; the list of document kinds, and receipts |
 //! | [`backups`] | pure: the record of the last backup, and the counts of what one contains |
@@ -40,6 +41,7 @@ pub mod flags;
 mod http_server;
 mod jobs;
 mod leader;
+mod leader_loss;
 pub mod metrics;
 mod open_files;
 mod problems;

@@ -14,6 +14,7 @@ use futures::future::LocalBoxFuture;
 use regency_http::Http;
 use regency_raft_store::{Config, Consensus, Exclusion, Limits, ListenPorts, LogConfig};
 use regency_rpc::{AgentPort, Listener};
+use regency_runtime::sockets::SocketShare;
 use regency_runtime::{Clock, IdGenerator, RandomIds, SystemClock, stop_signal, text};
 use regency_telemetry::ClusterEvent;
 use regency_tls::{Mode, Port, Tls};
@@ -69,7 +70,9 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
     let ports = OwnPorts::fill_in_defaults(&mut flags, &this_peer);
     let timing = flags.timing.timing()?;
     let scaling = crate::scaling::Scaling::new(&flags)?;
-    let clusters = crate::clusters::PeerClusters::start(&flags, &access)?;
+    let file_budget = FileBudget::raise();
+    let sockets = file_budget.divide();
+    let clusters = crate::clusters::PeerClusters::start(&flags, &access, sockets.outgoing.clone())?;
     let hostname = text::non_blank(flags.hostname.as_deref()).unwrap_or(&this_peer.host);
     let hostname = hostname.to_owned();
     // `flags.ip` is the address to listen on, which need not be one that clients can connect to.
@@ -93,10 +96,9 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
         domain: flags.domain.clone(),
     });
 
-    // 2. Prepare for connections. Raise the limit on open files, and divide it among the kinds of connections.
-    let file_budget = FileBudget::raise();
+    // 2. Prepare for connections.
     let clients_max = &mut flags.http.capacity.http_connections_max;
-    *clients_max = file_budget.clients.min(*clients_max);
+    *clients_max = file_budget.clients_max().min(*clients_max);
     // Bind all ports first, so that a port in use fails the start before the log is opened.
     let listeners = ports.bind_all(&flags, &tls)?;
     ports.warn_if_others_advertised(&this_peer);
@@ -147,10 +149,14 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
             needs_certificate: flags.security.authenticate_agents,
         },
     };
-    let agent_connection_limits = AgentPort::new(
+    regency_runtime::spawn(
+        file_budget.reserve_for_agents(sockets.agents.clone(), consensus.state()),
+    );
+    let agent_connection_limits = AgentPort::with_sockets(
         flags.security.agent_handshakes_max,
-        file_budget.agents,
+        file_budget.agents_max,
         handshake_timeout,
+        sockets.agents,
     );
     rpc::serve(
         listeners.agent,
@@ -179,6 +185,8 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
         consensus: consensus.clone(),
         leader: leader.clone(),
         gate: consensus.gate(),
+        is_leader_lost: watch::Sender::new(false),
+        unanswered_forward: Arc::default(),
         identity,
         clock: Arc::clone(&clock),
         ids,
@@ -200,15 +208,17 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
         backup_age_max: flags.limits.backup_age_max,
         term_watches: crate::slots::SlotLimit::new(flags.events.term_watches_max.into()),
         ui: flags.ui.clone(),
-        http: Http::new(&tls),
+        http: Http::with_sockets(&tls, sockets.outgoing),
         tls: tls.clone(),
         access,
     });
 
     // 6. Prepare the listener for HTTP clients, and serve the clients that look for the leader in ZooKeeper.
-    let http_listener = prepare_http_listener(listeners.http, &flags, &tls).await?;
+    let http_listener = prepare_http_listener(listeners.http, &flags, &tls)
+        .await?
+        .with_sockets(sockets.clients.clone());
     if let Some(listener) = listeners.zookeeper {
-        serve_zk_facade(listener, &flags, &cx, stopped.clone())?;
+        serve_zk_facade(listener, &flags, &cx, sockets.clients, stopped.clone())?;
     }
 
     // 7. Start the background tasks that run on every master, and then the HTTP server.
@@ -310,6 +320,7 @@ fn serve_zk_facade(
     listener: Listener,
     flags: &MasterFlags,
     cx: &MasterContext,
+    sockets: SocketShare,
     stopped: watch::Receiver<bool>,
 ) -> anyhow::Result<()> {
     if cx.tls.mode() != Mode::Off {
@@ -317,7 +328,13 @@ fn serve_zk_facade(
             "the ZooKeeper facade has no TLS and no authentication; it shows only the masters' addresses"
         );
     }
-    zk_facade::start(listener, flags.zk_facade.clone(), cx.clone(), stopped)?;
+    zk_facade::start(
+        listener,
+        flags.zk_facade.clone(),
+        cx.clone(),
+        sockets,
+        stopped,
+    )?;
     Ok(())
 }
 
@@ -338,6 +355,7 @@ fn spawn_background_tasks(
         flags_to_compare,
         reachability,
     ));
+    regency_runtime::spawn(crate::leader_loss::monitor(cx.clone()));
     // Keep this master's view of the jobs up to date.
     regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
     // Log frameworks that get no offers.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use regency_raft_store::StateReader;
 use regency_rpc::Listener;
+use regency_runtime::sockets::SocketShare;
 use regency_state::State;
 use regency_wire::content::{ContentType, encode};
 use regency_zookeeper::{LeaderSource, LeaderState, LeaderView};
@@ -65,6 +66,7 @@ pub(crate) fn start(
     listener: Listener,
     flags: ZkFacadeFlags,
     cx: MasterContext,
+    sockets: SocketShare,
     stop: watch::Receiver<bool>,
 ) -> anyhow::Result<()> {
     let listener = listener
@@ -78,7 +80,7 @@ pub(crate) fn start(
     let limits = flags.limits();
     regency_runtime::spawn(async move {
         tokio::select! {
-            () = regency_zookeeper::serve(listener, source, flags.zk_facade_path, limits, stop) => {}
+            () = regency_zookeeper::serve(listener, source, flags.zk_facade_path, limits, sockets, stop) => {}
             () = publish_leader_changes(&cx, &sender) => {}
         }
     });

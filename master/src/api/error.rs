@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::http::{Response, StatusCode, Uri};
 use regency_raft_store::ProposeError;
 
-use super::responses::{no_leader, redirect, text};
+use super::responses::{no_leader, not_applied, redirect, text};
 use crate::scheduler::CallError;
 
 /// The consequence of a failed proposal for a client. Each API has its own status codes and bodies for these.
@@ -42,7 +42,7 @@ impl<'a> From<&'a ProposeError> for ProposalFailure<'a> {
 pub(super) fn proposal_failed(error: &ProposeError, uri: &Uri) -> Response<Body> {
     match ProposalFailure::from(error) {
         ProposalFailure::NotLeader(Some(leader)) => redirect(leader, uri),
-        ProposalFailure::NotLeader(None) => no_leader(),
+        ProposalFailure::NotLeader(None) => not_applied(no_leader()),
         ProposalFailure::TooLarge => text(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
         ProposalFailure::Unknown | ProposalFailure::Unavailable => {
             text(StatusCode::SERVICE_UNAVAILABLE, error.to_string())

@@ -4,18 +4,22 @@
 //! A *session* is one such command. It runs in a container that is nested in that of the task, or in that of one of its
 //! *members*: an init step or a sidecar. The client chooses the session's id, and repeats it to send input and to get
 //! the exit status.
+//!
+//! The master that receives a session relays it, so it outlives a term. The leader only *admits* it: it checks the
+//! caller's rights too, and commits the audit record.
 
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{Request, StatusCode};
-use axum::response::{IntoResponse as _, Response};
-use futures::StreamExt as _;
+use axum::http::{HeaderName, HeaderValue, Request, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use futures::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session, WindowSize};
 use regency_auth::{Action, Caller};
+use regency_http::server::DrainExemption;
 use regency_state::State;
 use regency_state::model::Task;
 use regency_types::{TaskKey, TaskState};
@@ -24,6 +28,7 @@ use regency_wire::{members, recordio};
 use regency_workload::{Error, Rights as _, RunAs};
 use serde_json::{Value, json};
 
+use super::forward::Forwarder;
 use super::responses::redirect;
 use super::workload::{RequestContext, WorkloadError, commit_audit_record};
 use crate::query::task::task_info_without_secrets;
@@ -31,6 +36,8 @@ use crate::workload::{WorkloadRights, run_as};
 
 const JSON: &str = "application/json";
 const RECORDIO: &str = "application/recordio";
+/// Header by which a master asks the leader only to admit a session. A leader of 0.4.0 ignores it, and relays the session.
+const ADMISSION_ONLY: HeaderName = HeaderName::from_static("regency-admission-only");
 const AGENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Long, because the agent responds only when the command has read the input.
 const INPUT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -38,8 +45,7 @@ const ID_BYTES_MAX: usize = 64;
 /// The size limit of agent responses that are not streams.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// Starts a session, and streams the command's output as the response. Only the leader does this, because it commits an
-/// audit record before it calls the agent.
+/// Starts a session, and streams the command's output as the response.
 pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadError> {
     let ExecRequest {
         session,
@@ -50,11 +56,12 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
     let program = command
         .first()
         .ok_or_else(|| Error::invalid("/command", "is empty"))?;
-    let leader = match request.require_leader().await {
-        // A plain redirect: after `NotLeader` a follower would retry the request, and the command could run twice.
-        Err(WorkloadError::NotLeader(leader, uri)) => return Ok(redirect(&leader, &uri)),
-        other => other?,
-    };
+    let admit_here = || admit(&request, &session, program).map(IntoResponse::into_response);
+    if request.head.headers.contains_key(ADMISSION_ONLY) {
+        return Ok(admit_here().await);
+    }
+    // A follower may not know yet that the task runs.
+    request.read_barrier().await?;
     let target = SessionContainer::find(&request, &session)?;
     let permit = request
         .cx
@@ -65,9 +72,20 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
         WorkloadError::unavailable("as many commands as --exec-sessions-max allows are running")
     })?;
 
-    // The audit record omits the program's arguments, which may hold passwords.
-    let object = format!("{} {program:.200}", session.task);
-    commit_audit_record(&leader, request.rights.principal(), "exec", object).await?;
+    let mut head = request.head.clone();
+    head.headers
+        .insert(ADMISSION_ONLY, HeaderValue::from_static("true"));
+    let forwarder: &Forwarder = request
+        .head
+        .extensions
+        .get()
+        .expect("the route is forwarded");
+    let admission = forwarder
+        .run_at_leader(&head, &request.body, admit_here)
+        .await;
+    if admission.status() != StatusCode::NO_CONTENT {
+        return Ok(admission);
+    }
 
     let fields = launch_fields(program, &command, window, term);
     let output = target
@@ -96,6 +114,25 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
         .into_response())
 }
 
+/// Admits a session if this master leads, and then responds with 204.
+async fn admit(
+    request: &RequestContext,
+    session: &Session,
+    program: &str,
+) -> Result<Response, WorkloadError> {
+    let leader = match request.require_leader().await {
+        // A plain redirect: after `NotLeader` the request would count as repeatable, and a leader of 0.4.0 could run
+        // the command twice.
+        Err(WorkloadError::NotLeader(leader, uri)) => return Ok(redirect(&leader, &uri)),
+        other => other?,
+    };
+    SessionContainer::find(request, session)?;
+    // The audit record omits the program's arguments, which may hold passwords.
+    let object = format!("{} {program:.200}", session.task);
+    commit_audit_record(&leader, request.rights.principal(), "exec", object).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
 /// The fields of the agent call that launches a session. With a `window`, the command gets a terminal.
 fn launch_fields(
     program: &str,
@@ -118,7 +155,7 @@ fn launch_fields(
 }
 
 /// Passes standard input, a new terminal size, or both to the command of a session.
-pub(super) async fn input(request: RequestContext) -> Result<Json<Value>, WorkloadError> {
+pub(super) async fn input(request: RequestContext) -> Result<Response, WorkloadError> {
     let ExecInput {
         session,
         data,
@@ -143,7 +180,8 @@ pub(super) async fn input(request: RequestContext) -> Result<Json<Value>, Worklo
         .send_to_agent(RECORDIO, records.concat().into(), INPUT_TIMEOUT)
         .await?;
     read_text(body).await?;
-    Ok(Json(json!({})))
+    // Input is never sent twice, so the session would end if its connection were closed just as the next piece is sent.
+    Ok((Extension(DrainExemption), Json(json!({}))).into_response())
 }
 
 /// Waits for the command of a session to end, and returns its exit status.

@@ -20,7 +20,7 @@ use regency_api::explain::ExplainQuery;
 use regency_auth::Caller;
 
 use super::read_pool::respond_on_read_pool;
-use super::responses::{redirect, text};
+use super::responses::{not_applied, redirect, text};
 use crate::access::view_filter::ViewFilter;
 use crate::context::{CurrentLeader, MasterContext};
 use crate::query::explain::ExplainInput;
@@ -45,17 +45,17 @@ pub(super) async fn explain(
         CurrentLeader::Here(leader) => leader,
         CurrentLeader::There(leader) => return redirect(&leader.http, &uri),
         CurrentLeader::Nowhere => {
-            return unavailable(
+            return not_applied(unavailable(
                 "no leader is elected: nothing is offered or launched until there is one; see 'regency status'"
                     .to_owned(),
-            );
+            ));
         }
     };
     if let Err(error) = cx.consensus.read_barrier().await {
         return unavailable(error.to_string());
     }
     let Some(now) = cx.consensus.cluster_time() else {
-        return unavailable("this master does not lead any more".to_owned());
+        return not_applied(unavailable("this master does not lead any more".to_owned()));
     };
     let local = cx.local_state();
     respond_on_read_pool(move || {

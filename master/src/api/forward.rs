@@ -4,6 +4,8 @@
 //! cannot, or drop their credentials when they do. The scheduler API keeps its redirects, because a framework must
 //! connect to the leader itself.
 //!
+//! During an election, a request waits up to 5 s: it is tried again for as long as it was certainly not applied.
+//!
 //! If the leader's response is lost, a *repeatable* request is sent again: a read, or a write whose repetition the
 //! leader detects. Any other request gets a 503 which says that its outcome is unknown.
 
@@ -22,16 +24,17 @@ use axum::http::{HeaderName, HeaderValue, Response, StatusCode};
 use axum::middleware::Next;
 use axum::response::IntoResponse as _;
 use regency_auth::Caller;
+use regency_http::server::DrainExemption;
 use regency_http::{Http, RequestError};
 use regency_raft_store::Leadership;
 use regency_runtime::IdGenerator;
 use regency_types::Term;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
 use self::succession::SuccessorWatch;
 use super::latency::CallName;
-use super::responses::{LeaderRedirect, text};
+use super::responses::{LeaderRedirect, NOT_APPLIED, text};
 use crate::metrics;
 
 /// Header of a forwarded request: the node id of the forwarding master. Such a request is not forwarded again.
@@ -59,66 +62,96 @@ pub(crate) struct Forwarder {
     /// This master's id, sent in [`FORWARDED_BY`] to prevent forwarding loops.
     node: u64,
     ids: Arc<dyn IdGenerator>,
+    /// Notified when the leader gives no answer to an attempt.
+    unanswered: Arc<Notify>,
 }
 
-/// Handles a request locally, or returns the leader's response.
-///
-/// Each pass of the loop runs the local handler and, if that redirects, sends the request to the leader that it names.
+/// Handles a request locally, or returns the leader's response. Handlers find the [`Forwarder`] among the extensions.
 pub(crate) async fn to_leader(
     State(forwarder): State<Forwarder>,
     request: Request,
     next: Next,
 ) -> Response<Body> {
-    if request.headers().contains_key(FORWARDED_BY) {
-        return next.run(request).await;
-    }
     let (mut head, body) = request.into_parts();
+    head.extensions.insert(forwarder.clone());
     forwarder.ensure_request_id(&mut head);
     // The extractor applies the same size limit and errors as in a handler.
     let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
         Ok(body) => body,
         Err(error) => return error.into_response(),
     };
-    let received_at = Instant::now();
-    let mut search_deadline = None;
-    loop {
-        // Created before the handler names a leader, so that no leader change is missed.
-        let mut successor = SuccessorWatch::new(&forwarder.leadership);
-        let local_response = next.clone().run(clone_request(&head, &body)).await;
-        let Some(LeaderRedirect(leader)) = local_response.extensions().get().cloned() else {
-            return local_response;
-        };
-        let is_repeatable =
-            head.method.is_safe() || local_response.extensions().get::<Idempotent>().is_some();
-        // The search for a reachable leader begins at the first redirect, and not at `received_at`, because the local
-        // handler may have waited for an election.
-        let deadline =
-            *search_deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
-        let attempt = forwarder.attempt(&leader, &head, &body, is_repeatable, &mut successor);
-        match attempt.await {
-            AttemptOutcome::Answered(leader_response) => {
-                count_forwarded("answered");
-                let mut leader_response = leader_response
-                    .map(|body| successor.fail_body_once_replaced(leader, Body::new(body)));
-                // The latency metric needs the name that the local handler gave to the call.
-                CallName::copy(&local_response, &mut leader_response);
-                return leader_response;
-            }
-            AttemptOutcome::Unknown(error) => return unknown_outcome(&leader, &error.to_string()),
-            AttemptOutcome::LeaderReplaced => {
-                let may_resend = is_repeatable && received_at.elapsed() < ANSWER_TIMEOUT;
-                if !may_resend {
-                    return unknown_outcome(&leader, "another master leads now");
+    let handle_locally = || next.clone().run(clone_request(&head, &body));
+    forwarder.run_at_leader(&head, &body, handle_locally).await
+}
+
+impl Forwarder {
+    /// Returns the response of `handle_locally` or, if that redirects, that of the leader to `head` and `body`.
+    ///
+    /// Each pass of the loop runs the local handler again, because this master may have become the leader.
+    pub(super) async fn run_at_leader<F: Future<Output = Response<Body>>>(
+        &self,
+        head: &Parts,
+        body: &Bytes,
+        handle_locally: impl Fn() -> F,
+    ) -> Response<Body> {
+        if head.headers.contains_key(FORWARDED_BY) {
+            let mut response = handle_locally().await;
+            // A master finds the next leader by itself. If its connection were closed just as it sends a write, the
+            // outcome would be unknown.
+            response.extensions_mut().insert(DrainExemption);
+            return response;
+        }
+        let received_at = Instant::now();
+        let mut search_deadline = None;
+        loop {
+            // Created before the handler names a leader, so that no leader change is missed.
+            let mut successor = SuccessorWatch::new(&self.leadership);
+            let mut local_response = handle_locally().await;
+            // The search for a reachable leader begins at the first response, and not at `received_at`, because the
+            // local handler may have waited for an election.
+            let deadline =
+                *search_deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
+            let Some(LeaderRedirect(leader)) = local_response.extensions().get().cloned() else {
+                let needs_leader = local_response.headers_mut().remove(NOT_APPLIED).is_some();
+                if !needs_leader || Instant::now() >= deadline {
+                    return local_response;
                 }
-                count_forwarded("repeated");
-                // The search for the new leader gets its full time.
-                search_deadline = None;
-            }
-            AttemptOutcome::SafeToRetry => {
-                if Instant::now() >= deadline {
-                    return leader_unreachable(&leader);
+                sleep(RETRY_INTERVAL).await;
+                continue;
+            };
+            let is_repeatable =
+                head.method.is_safe() || local_response.extensions().get::<Idempotent>().is_some();
+            let attempt = self.attempt(&leader, head, body, is_repeatable, &mut successor);
+            match attempt.await {
+                AttemptOutcome::Answered(leader_response) => {
+                    count_forwarded("answered");
+                    let mut leader_response = leader_response
+                        .map(|body| successor.fail_body_once_replaced(leader, Body::new(body)));
+                    // The latency metric needs the name that the local handler gave to the call.
+                    CallName::copy(&local_response, &mut leader_response);
+                    return leader_response;
                 }
-                pause_before_retry(&mut successor, &leader, is_repeatable).await;
+                AttemptOutcome::Unknown(error) => {
+                    return unknown_outcome(&leader, &error.to_string());
+                }
+                AttemptOutcome::LeaderReplaced => {
+                    let may_resend = is_repeatable && received_at.elapsed() < ANSWER_TIMEOUT;
+                    if !may_resend {
+                        return unknown_outcome(&leader, "another master leads now");
+                    }
+                    count_forwarded("repeated");
+                    // The search for the new leader gets its full time.
+                    search_deadline = None;
+                }
+                AttemptOutcome::SafeToRetry => {
+                    if Instant::now() >= deadline {
+                        return leader_unreachable(&leader);
+                    }
+                    tokio::select! {
+                        () = sleep(RETRY_INTERVAL) => {}
+                        () = successor.wait_until_replaced(&leader) => {}
+                    }
+                }
             }
         }
     }
@@ -133,17 +166,6 @@ enum AttemptOutcome {
     LeaderReplaced,
     /// That master no longer leads or cannot be reached. It did nothing, or the request is repeatable.
     SafeToRetry,
-}
-
-/// Pauses for [`RETRY_INTERVAL`]. For a repeatable request, the pause ends early when a new leader is elected.
-///
-/// The other requests are writes of the Mesos API. Their handlers do not wait for a newly elected leader to become
-/// ready, so sending them sooner would gain nothing.
-async fn pause_before_retry(successor: &mut SuccessorWatch, leader: &str, is_repeatable: bool) {
-    tokio::select! {
-        () = sleep(RETRY_INTERVAL) => {}
-        () = successor.wait_until_replaced(leader), if is_repeatable => {}
-    }
 }
 
 fn is_request_id(value: &HeaderValue) -> bool {
@@ -178,12 +200,14 @@ impl Forwarder {
         node: u64,
         ids: Arc<dyn IdGenerator>,
         leadership: watch::Receiver<Leadership>,
+        unanswered: Arc<Notify>,
     ) -> Self {
         Self {
             pool: Arc::new(Mutex::new((Term(0), http))),
             leadership: Arc::new(leadership),
             node,
             ids,
+            unanswered,
         }
     }
 
@@ -231,8 +255,11 @@ impl Forwarder {
             () = replaced => return AttemptOutcome::LeaderReplaced,
         };
         match result {
-            // That master is no longer the leader, and did nothing.
-            Ok(response) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
+            // That master does not lead, or not yet, and did nothing.
+            Ok(response)
+                if response.status() == StatusCode::TEMPORARY_REDIRECT
+                    || response.headers().contains_key(NOT_APPLIED) =>
+            {
                 AttemptOutcome::SafeToRetry
             }
             Ok(response) => AttemptOutcome::Answered(response),
@@ -259,12 +286,27 @@ impl Forwarder {
         head.headers.remove(ORIGIN);
         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
         let path = path.to_owned();
-        self.client_for_current_term()
+        let mut unanswered = NotifyOnDrop(Some(&self.unanswered));
+        let response = self
+            .client_for_current_term()
             .forward(leader, &path, &head, body, ANSWER_TIMEOUT)
-            .await
+            .await?;
+        unanswered.0 = None;
+        Ok(response)
     }
 }
 
 fn clone_request(head: &Parts, body: &Bytes) -> Request {
     Request::from_parts(head.clone(), Body::from(body.clone()))
+}
+
+/// A notification that is also sent if a client gives up before the attempt times out.
+struct NotifyOnDrop<'a>(Option<&'a Notify>);
+
+impl Drop for NotifyOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(notify) = self.0 {
+            notify.notify_one();
+        }
+    }
 }

@@ -104,6 +104,7 @@ pub(crate) fn routers(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
         cx.consensus.node().0,
         Arc::clone(&cx.ids),
         cx.consensus.leadership(),
+        Arc::clone(&cx.unanswered_forward),
     );
     let operator_context = operator::LiveContext::new(cx.clone(), events);
     regency_runtime::spawn(operator_context.clone().watch_catch_up());

@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 use axum::http::header::{ALLOW, CONTENT_TYPE, LOCATION};
-use axum::http::{HeaderValue, Method, Response, StatusCode, Uri};
+use axum::http::{HeaderName, HeaderValue, Method, Response, StatusCode, Uri};
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
@@ -63,4 +63,15 @@ pub(crate) fn redirect(http: &str, uri: &Uri) -> Response<Body> {
 /// Returns the 503 response for when there is no leader.
 pub(crate) fn no_leader() -> Response<Body> {
     text(StatusCode::SERVICE_UNAVAILABLE, "No leader elected")
+}
+
+/// Header of a response to a request that needs a leader, found none, and was certainly not carried out.
+pub(crate) const NOT_APPLIED: HeaderName = HeaderName::from_static("regency-not-applied");
+
+/// Marks a response with [`NOT_APPLIED`], so that the first master to receive the request tries it again.
+pub(crate) fn not_applied(mut response: Response<Body>) -> Response<Body> {
+    response
+        .headers_mut()
+        .insert(NOT_APPLIED, HeaderValue::from_static("true"));
+    response
 }

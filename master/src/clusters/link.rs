@@ -14,6 +14,7 @@ use http::{HeaderValue, Method};
 use regency_api::clusters::{ClusterEntry, ClusterSummary};
 use regency_api::routes;
 use regency_http::Http;
+use regency_runtime::sockets::SocketShare;
 use regency_state::FEATURE_LEVEL_CLUSTERS;
 use regency_telemetry::printable;
 use regency_tls::{Files, KeyFiles, Mode, Tls};
@@ -69,6 +70,7 @@ impl PeerLink {
         entry: &PeerEntry,
         home: &str,
         flags: &PeerClusterFlags,
+        sockets: SocketShare,
     ) -> anyhow::Result<Arc<Self>> {
         let key_files = match (entry.cert.clone(), entry.key.clone()) {
             (Some(cert), Some(key)) => Some(KeyFiles { cert, key }),
@@ -83,7 +85,7 @@ impl PeerLink {
             entry: entry.clone(),
             slots: SlotLimit::new(flags.peer_requests_max.into()),
             home: home.parse()?,
-            http: Http::new(&tls.unwrap_or_default()),
+            http: Http::with_sockets(&tls.unwrap_or_default(), sockets),
             timeout: flags.peer_timeout,
             health: watch::Sender::new(PeerHealth {
                 n_timeouts: vec![0; entry.masters.len()],

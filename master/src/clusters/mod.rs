@@ -21,6 +21,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow, ensure};
 use regency_api::clusters::validate_name;
 use regency_auth::Access;
+use regency_runtime::sockets::SocketShare;
 use regency_runtime::text;
 use tokio::sync::watch;
 
@@ -55,6 +56,7 @@ pub(crate) struct PeerClusters {
     pub(crate) flags: PeerClusterFlags,
     file_bytes_max: u64,
     access: Access,
+    sockets: SocketShare,
     links: watch::Sender<BTreeMap<String, Arc<PeerLink>>>,
     /// Set while the file is invalid, and an earlier one is in force.
     file_error: watch::Sender<Option<String>>,
@@ -62,12 +64,17 @@ pub(crate) struct PeerClusters {
 
 impl PeerClusters {
     /// Reads the file, if there is one, and follows its changes.
-    pub(crate) fn start(flags: &MasterFlags, access: &Access) -> anyhow::Result<Arc<Self>> {
+    pub(crate) fn start(
+        flags: &MasterFlags,
+        access: &Access,
+        sockets: SocketShare,
+    ) -> anyhow::Result<Arc<Self>> {
         let clusters = Arc::new(Self {
             home: text::non_blank(flags.cluster.as_deref()).map(str::to_owned),
             flags: flags.clusters.clone(),
             file_bytes_max: flags.security.access.access_file_bytes_max,
             access: access.clone(),
+            sockets,
             links: watch::Sender::default(),
             file_error: watch::Sender::default(),
         });
@@ -155,7 +162,7 @@ impl PeerClusters {
         for entry in entries.iter().filter(|it| !it.masters.is_empty()) {
             let link = match self.link(&entry.name).filter(|link| link.entry == *entry) {
                 Some(link) => link,
-                None => PeerLink::open(entry, home, &self.flags)
+                None => PeerLink::open(entry, home, &self.flags, self.sockets.clone())
                     .map_err(|error| invalid(format!("peer '{}': {error:#}", entry.name)))?,
             };
             links.insert(entry.name.clone(), link);

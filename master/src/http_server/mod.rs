@@ -1,7 +1,8 @@
-//! The HTTP server, which closes all connections when this master loses leadership.
+//! The HTTP server, which drains all connections when this master loses leadership.
 //!
 //! A client that kept a connection to a deposed leader would continue to use the wrong master, so idle connections are
-//! closed too.
+//! closed at once, and the others after their response. The streams of frameworks end with their term. Event streams,
+//! downloads and `exec` sessions need no leader, and go on. A response can exempt its connection with a `DrainExemption`.
 
 mod doubt;
 mod router;
@@ -21,24 +22,8 @@ pub(crate) async fn serve(
     leader: LeaderWatch,
     stop: watch::Receiver<bool>,
 ) {
-    let connection_end = || {
-        let leader = leader.clone();
-        let stop = stop.clone();
-        async move {
-            tokio::select! {
-                () = deposed(leader) => {}
-                () = stopped(stop) => {}
-            }
-        }
-    };
-    serve_http(
-        listener,
-        router,
-        limits,
-        connection_end,
-        stopped(stop.clone()),
-    )
-    .await;
+    let drain_signal = || deposed(leader.clone());
+    serve_http(listener, router, limits, drain_signal, stopped(stop)).await;
 }
 
 /// Completes when the server is to stop, or the sender of that signal is dropped.

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 /// The kinds of notices; each is the name of a runbook.
-pub(crate) const NOTICE_KINDS: [&str; 9] = [
+pub(crate) const NOTICE_KINDS: [&str; 10] = [
     "certificate-expired",
     "certificate-expires",
     "discovery-missing",
     "discovery-ports",
     "discovery-stale",
     "file-invalid",
+    "forwarding-fails",
     "insecure-listener",
     "peer-clusters-invalid",
     "secret-unreadable",

@@ -5,6 +5,7 @@
 //! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `restore`, `recovered_frameworks`, `scaling`, `stores`, `backups`, `clusters` | pure: from observations to problems |
 //! | `flags`, `peers` | pure: flags that differ between masters, and `--peers` that belong to other clusters |
 //! | `process_report` | reports the observations of this process to the other masters |
+//! | `forwarding` | probes the leader at a follower whose forwarded requests get no answer |
 //! | `replication` | reads the problems of Raft replication at the leader |
 //! | `observe` | collects the observations at the leader |
 //!
@@ -15,6 +16,7 @@ mod agents;
 mod backups;
 mod clusters;
 mod flags;
+mod forwarding;
 mod jobs;
 mod masters;
 mod observe;

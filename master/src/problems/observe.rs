@@ -65,7 +65,7 @@ pub(crate) fn current(
         agent_notices: leader.attachments.notices(),
         stalled_outboxes: leader.stalled_outboxes(),
         agent_open_files_used_ratio: leader.attachments.n_attached() as f64
-            / FileBudget::current().agents as f64,
+            / FileBudget::current().agents_max as f64,
         catalog,
         silent_peers: silent_peers(cx),
         port_problems: regency_endpoints::problems(

@@ -11,7 +11,7 @@ use regency_types::ClusterId;
 use tokio::sync::watch;
 
 use super::masters::ACLS_DIGEST_NOTICE;
-use super::{Notices, flags, peers};
+use super::{Notices, flags, forwarding, peers};
 use crate::context::MasterContext;
 use crate::flags::SharedFlags;
 use crate::leader::AgentReachability;
@@ -26,11 +26,15 @@ pub(crate) async fn report_process(
 ) {
     let (notice_sender, foreign_master_notices) = watch::channel(Vec::new());
     regency_runtime::spawn(search_foreign_masters(cx.clone(), notice_sender));
+    let (notice_sender, forwarding_notice) = watch::channel(None);
+    regency_runtime::spawn(forwarding::monitor(cx.clone(), notice_sender));
     let mut period = tokio::time::interval(REPORT_PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         period.tick().await;
-        let report = current_report(&cx, &shared_flags, &reachability, &foreign_master_notices);
+        let mut probed_notices = foreign_master_notices.borrow().clone();
+        probed_notices.extend(forwarding_notice.borrow().clone());
+        let report = current_report(&cx, &shared_flags, &reachability, probed_notices);
         cx.consensus.report_process(report);
     }
 }
@@ -39,7 +43,7 @@ fn current_report(
     cx: &MasterContext,
     shared_flags: &SharedFlags,
     reachability: &AgentReachability,
-    foreign_master_notices: &watch::Receiver<Vec<(&'static str, String)>>,
+    probed_notices: Vec<(&'static str, String)>,
 ) -> ProcessReport {
     let wall = cx.clock.wall();
     let access = cx.access.status();
@@ -60,7 +64,7 @@ fn current_report(
             flags::shared_flags_notice(shared_flags),
             peers::ancestors_notice(&ancestors(cx)),
         ])
-        .chain(foreign_master_notices.borrow().clone())
+        .chain(probed_notices)
         .chain(reachability.notices())
         .chain(cx.secret_keys.notice(&cx.consensus.state().get().state));
     let notices: Notices = entries

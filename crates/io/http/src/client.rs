@@ -15,6 +15,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use regency_runtime::sockets::SocketShare;
 use regency_tls::{Expected, Mode, Tls};
 
 use self::connector::Connector;
@@ -22,7 +23,7 @@ pub use self::credentials::{Credentials, CredentialsError};
 pub use self::denial::Denial;
 pub use self::error::RequestError;
 
-/// Timeout for opening a connection. A host that is down does not refuse connections; they time out.
+/// Timeout for opening a connection to one address. A host that is down does not refuse connections; they time out.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which an unused connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,6 +42,7 @@ pub struct Http {
     /// Connections are pooled by address, so those that were verified to be to agents are kept apart.
     agent_client: Client<Connector, Full<Bytes>>,
     tls: Tls,
+    sockets: SocketShare,
     credentials: Option<Credentials>,
     cluster: Option<String>,
 }
@@ -74,17 +76,27 @@ impl Http {
     /// Creates a client that connects with the settings of `tls`, and accepts only the certificates of masters.
     #[must_use]
     pub fn new(tls: &Tls) -> Self {
+        Self::with_sockets(tls, SocketShare::default())
+    }
+
+    /// Like [`Self::new`], for a client that opens a connection only if `sockets` has room for it.
+    #[must_use]
+    pub fn with_sockets(tls: &Tls, sockets: SocketShare) -> Self {
         let client = |expected| {
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
                 .pool_idle_timeout(IDLE_TIMEOUT)
                 .http1_max_buf_size(READ_BUFFER_BYTES)
-                .build(Connector(tls.connector(expected)))
+                .build(Connector {
+                    tls: tls.connector(expected),
+                    sockets: sockets.clone(),
+                })
         };
         Self {
             client: client(Expected::Master),
             agent_client: client(Expected::Agent),
             tls: tls.clone(),
+            sockets,
             credentials: None,
             cluster: None,
         }
@@ -114,7 +126,7 @@ impl Http {
         Self {
             credentials: self.credentials.clone(),
             cluster: self.cluster.clone(),
-            ..Self::new(&self.tls)
+            ..Self::with_sockets(&self.tls, self.sockets.clone())
         }
     }
 
@@ -360,6 +372,16 @@ mod tests {
             assert_eq!(redirected_to(&headers).as_deref(), expected, "{location}");
         }
         assert_eq!(redirected_to(&HeaderMap::new()), None);
+    }
+
+    #[tokio::test]
+    async fn without_room_for_a_socket_nothing_is_sent() {
+        let listener = std::net::TcpListener::bind((unique_address(), 0)).unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let sockets = regency_runtime::sockets::SocketBudget::new(0).add_share(0);
+        let http = Http::with_sockets(&Tls::default(), sockets).with_own_connections();
+        let error = http.get(&address, "/", PATIENCE).await.unwrap_err();
+        assert!(error.was_not_sent(), "{error:?}");
     }
 
     #[tokio::test]

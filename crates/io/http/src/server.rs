@@ -3,11 +3,13 @@
 //! - A response arrives whole, even if the handler did not read the request's body: see `request` and `stream`.
 //! - A stalled connection is closed: see `progress`. A quiet event stream is not stalled, and vanished peers are
 //!   detected by TCP keep-alives.
+//! - A client that closes only its sending side gets its answer: see `half_close`.
 //! - Unread responses share one memory budget: see `response_budget`.
 //! - Responses of unknown length get a header that disables buffering in proxies.
 //! - A byte-order mark at the start of a text body is removed: see `request`.
 
 mod connection;
+mod half_close;
 mod listener;
 mod progress;
 mod request;
@@ -24,10 +26,11 @@ use hyper::body::Body;
 use regency_runtime::net::{TcpStream, enable_dead_peer_detection, first_byte};
 use regency_tls::{Accepted, Acceptor, Mode, Stream};
 use tokio::io::AsyncWriteExt as _;
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::Service;
 
-use self::connection::{ConnectionExtensions, serve_connection};
+use self::connection::{ConnectionExtensions, ConnectionSignals, serve_connection};
 use self::progress::{ConnectionProgress, TimeoutKind};
 use self::response_budget::ResponseBudget;
 use self::stream::TrackedStream;
@@ -53,6 +56,10 @@ pub struct PeerAddr(pub SocketAddr);
 /// The local address of the connection, an extension of each request. So is [`regency_tls::Transport`].
 #[derive(Debug, Clone, Copy)]
 pub struct LocalAddr(pub SocketAddr);
+
+/// Extension of a response whose connection is not drained, because the client must not lose its next request.
+#[derive(Debug, Clone, Copy)]
+pub struct DrainExemption;
 
 /// The timeouts after which a stalled or idle connection is closed.
 #[derive(Debug, Clone, Copy)]
@@ -87,13 +94,15 @@ impl ConnectionTimeouts {
     }
 }
 
-/// Serves until `stop` completes. `close_signal` creates a future for each connection, which closes it on completion; a
-/// response in progress then has a second to finish.
+/// Serves until `stop` completes; responses in progress then have a second to finish.
+///
+/// `drain_signal` creates a future for each connection, which *drains* it on completion: it takes no further request,
+/// and is closed when its responses have ended, however long they last.
 pub async fn serve<S, B, O>(
     listener: impl Into<Listener>,
     service: S,
     timeouts: ConnectionTimeouts,
-    close_signal: impl Fn() -> O,
+    drain_signal: impl Fn() -> O,
     stop: impl Future<Output = ()>,
 ) where
     S: Service<Request<RequestBody>, Response = Response<B>> + Clone + Send + 'static,
@@ -106,6 +115,8 @@ pub async fn serve<S, B, O>(
     let mut listener = listener.into();
     let unread_bytes_max = listener.capacity.http_unread_bytes_max;
     let budget = ResponseBudget::new(usize::try_from(unread_bytes_max).unwrap_or(usize::MAX));
+    // This channel carries no values: connections see that its sender is dropped.
+    let serving = watch::Sender::new(());
     tokio::pin!(stop);
     loop {
         let (tcp, peer, permit) = tokio::select! {
@@ -120,8 +131,11 @@ pub async fn serve<S, B, O>(
         let acceptor = listener.acceptor.clone();
         let capacity = listener.capacity;
         let service = service.clone();
-        let close_signal = close_signal();
-        let port_full = Arc::clone(&listener.port_full);
+        let signals = ConnectionSignals {
+            drain: drain_signal(),
+            port_full: Arc::clone(&listener.port_full),
+            serving: serving.subscribe(),
+        };
         let budget = Arc::clone(&budget);
         tokio::spawn(async move {
             // Only a connection that is gone has no address.
@@ -133,16 +147,7 @@ pub async fn serve<S, B, O>(
                     local: LocalAddr(local),
                     account: budget.open_account(peer),
                 };
-                serve_connection(
-                    stream,
-                    extensions,
-                    service,
-                    timeouts,
-                    capacity,
-                    &port_full,
-                    close_signal,
-                )
-                .await;
+                serve_connection(stream, extensions, service, timeouts, capacity, signals).await;
             }
             drop(permit);
         });

@@ -1,5 +1,5 @@
-//! Tests of the HTTP server over real sockets: unread bodies, stalled and slow clients, idle connections, byte-order
-//! marks.
+//! Tests of the HTTP server over real sockets: unread bodies, stalled and slow clients, idle connections, half-closes,
+//! byte-order marks.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -43,6 +43,20 @@ async fn answer(
     let full = |bytes: Bytes| Full::new(bytes).boxed_unsync();
     let body = match request.uri().path() {
         "/refused" => full(Bytes::from_static(b"refused")),
+        "/slow" => {
+            // The test sees by this channel that the handler runs, or was dropped.
+            let (sender, mut records) = mpsc::unbounded_channel();
+            events.send(sender).expect("the test waits");
+            full(records.recv().await.expect("the test sends the body"))
+        }
+        "/later" => {
+            // The end of the input may be seen only at the next turn of the runtime.
+            tokio::time::sleep(SHORT / 10).await;
+            events
+                .send(mpsc::unbounded_channel().0)
+                .expect("the test waits");
+            full(Bytes::new())
+        }
         "/large" => full(vec![b'x'; LARGE].into()),
         "/events" => {
             let (sender, records) = mpsc::unbounded_channel();
@@ -271,4 +285,63 @@ async fn a_stalled_reader_is_cut_when_unread_responses_exceed_the_budget() {
     }
     // Which of the first two sockets took bytes last is up to the kernel.
     assert!(is_whole[0] != is_whole[1] && is_whole[2], "{is_whole:?}");
+}
+
+#[tokio::test]
+async fn a_client_that_half_closes_gets_its_answer() {
+    let (address, mut opened) = server(LIMITS).await;
+    for line in ["GET /slow HTTP/1.0", "POST /slow HTTP/1.1"] {
+        for length in [2, LARGE] {
+            let mut stream = connect(address, format!("{line}\r\nHost: h\r\n\r\n")).await;
+            stream.shutdown().await.expect("closed");
+            let handler = tokio::time::timeout(PATIENCE, opened.recv()).await;
+            let handler = handler.expect("in time").expect("a handler");
+            handler.send(vec![b'x'; length].into()).expect("it waits");
+            let response = read_until_closed(stream).await;
+            assert!(
+                response.starts_with(b"HTTP/1.") && response[8..].starts_with(b" 200 OK\r\n"),
+                "{line}"
+            );
+            assert!(
+                response[..response.len() - length].ends_with(b"\r\n\r\n"),
+                "{line}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn handlers_and_streams_end_with_their_client() {
+    let (address, mut opened) = server(LIMITS).await;
+    for line in ["GET /slow", "POST /slow", "GET /events"] {
+        let stream = connect(address, format!("{line} HTTP/1.1\r\nHost: h\r\n\r\n")).await;
+        let handler = opened.recv().await.expect("a handler");
+        drop(stream);
+        let dropped = tokio::time::timeout(PATIENCE, handler.closed()).await;
+        dropped.expect(line);
+    }
+    for request in [
+        "GET /events HTTP/1.1\r\nHost: h\r\n\r\n",
+        "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\npart",
+    ] {
+        let mut stream = connect(address, request).await;
+        stream.shutdown().await.expect("closed");
+        assert!(read_until_closed(stream).await.starts_with(b"HTTP/1."));
+    }
+}
+
+#[tokio::test]
+async fn a_write_whose_client_left_before_it_was_read_is_not_carried_out() {
+    let (address, mut opened) = server(LIMITS).await;
+    // The server shares this thread, so it is frozen during these calls.
+    let request = b"POST /later HTTP/1.1\r\nHost: h\r\n\r\n";
+    let mut left = std::net::TcpStream::connect(address).expect("a server");
+    std::io::Write::write_all(&mut left, request).expect("sent");
+    drop(left);
+    // A later write that half-closes takes at least as long to begin.
+    let mut stayed = connect(address, "POST /later HTTP/1.1\r\nHost: h\r\n\r\n").await;
+    stayed.shutdown().await.expect("closed");
+    assert!(read_until_closed(stayed).await.starts_with(b"HTTP/1.1 200"));
+    opened.try_recv().expect("it was carried out");
+    assert!(opened.try_recv().is_err(), "both were carried out");
 }

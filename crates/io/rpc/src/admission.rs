@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use metrics::{counter, gauge};
 use regency_runtime::net::{TcpStream, is_closed_by_peer};
+use regency_runtime::sockets::{SocketPermit, SocketShare};
 
 use crate::metrics::{
     CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, CONNECTIONS_WAITING, REASON,
@@ -30,6 +31,7 @@ pub struct AgentPort {
     pub(crate) handshakes_max: usize,
     handshake_timeout: Duration,
     connections_max: usize,
+    sockets: SocketShare,
     n_open: AtomicUsize,
     /// The arrival time of the oldest queued connection.
     oldest: Mutex<Option<Instant>>,
@@ -46,11 +48,28 @@ impl AgentPort {
         connections_max: usize,
         handshake_timeout: Duration,
     ) -> Arc<Self> {
+        Self::with_sockets(
+            handshakes_max,
+            connections_max,
+            handshake_timeout,
+            SocketShare::default(),
+        )
+    }
+
+    /// Like [`Self::new`], for a port that is also full while `sockets` has no room.
+    #[must_use]
+    pub fn with_sockets(
+        handshakes_max: usize,
+        connections_max: usize,
+        handshake_timeout: Duration,
+        sockets: SocketShare,
+    ) -> Arc<Self> {
         gauge!(CONNECTIONS_LIMIT).set(connections_max as f64);
         Arc::new(Self {
             handshakes_max: handshakes_max.max(1),
             handshake_timeout,
             connections_max,
+            sockets,
             n_open: AtomicUsize::new(0),
             oldest: Mutex::default(),
             fell_behind: AtomicBool::new(false),
@@ -60,7 +79,7 @@ impl AgentPort {
     /// Whether no further connection is taken.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.n_open.load(Relaxed) >= self.connections_max
+        self.n_open.load(Relaxed) >= self.connections_max || !self.sockets.has_room()
     }
 
     /// Whether a connection was kept waiting for long, or dropped, since the last call.
@@ -77,17 +96,20 @@ impl AgentPort {
 
 /// Counts a connection until it is dropped.
 #[derive(Debug)]
-pub(crate) struct AgentPortPermit(Arc<AgentPort>);
+pub(crate) struct AgentPortPermit {
+    port: Arc<AgentPort>,
+    _socket: SocketPermit,
+}
 
 impl AgentPortPermit {
     pub(crate) fn handshake_timeout(&self) -> Duration {
-        self.0.handshake_timeout
+        self.port.handshake_timeout
     }
 }
 
 impl Drop for AgentPortPermit {
     fn drop(&mut self) {
-        self.0.n_open.fetch_sub(1, Relaxed);
+        self.port.n_open.fetch_sub(1, Relaxed);
         gauge!(CONNECTIONS).decrement(1);
     }
 }
@@ -129,9 +151,11 @@ impl ConnectionQueue {
             self.record_drop("abandoned");
         }
         let agent_port_permit = match self.port.clone() {
-            // The limit of connections is this port's share of the process's limit of open files.
-            Some(port) if port.is_full() => return self.record_drop("open_files"),
-            Some(port) => Some(self.issue_permit(port)),
+            Some(port) => match self.issue_permit(port) {
+                // Both limits of the port follow from the process's limit of open files.
+                None => return self.record_drop("open_files"),
+                permit => permit,
+            },
             None => None,
         };
         let queued_at = Instant::now();
@@ -156,7 +180,11 @@ impl ConnectionQueue {
         next
     }
 
-    fn issue_permit(&mut self, port: Arc<AgentPort>) -> AgentPortPermit {
+    fn issue_permit(&mut self, port: Arc<AgentPort>) -> Option<AgentPortPermit> {
+        if port.is_full() {
+            return None;
+        }
+        let socket = port.sockets.try_acquire()?;
         let n_open = port.n_open.fetch_add(1, Relaxed) + 1;
         gauge!(CONNECTIONS).increment(1);
         let is_due = |at: Instant| at.elapsed() >= WARNING_INTERVAL;
@@ -169,7 +197,10 @@ impl ConnectionQueue {
                 "agent connections near the limit of open files; raise LimitNOFILE or 'ulimit -Hn'"
             );
         }
-        AgentPortPermit(port)
+        Some(AgentPortPermit {
+            port,
+            _socket: socket,
+        })
     }
 
     fn record_drop(&self, reason: &'static str) {

@@ -12,6 +12,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, StreamExt};
 use metrics::{counter, gauge};
 use rand::Rng;
+use regency_runtime::sockets::SocketShare;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
@@ -78,12 +79,13 @@ struct Facade<S> {
     sent: AtomicU64,
 }
 
-/// Serves until `stop` is true, or its sender is gone.
+/// Serves until `stop` is true, or its sender is gone. A new connection is closed while `sockets` has no room.
 pub async fn serve<S: LeaderSource>(
     listener: TcpListener,
     source: S,
     base: BasePath,
     limits: Limits,
+    sockets: SocketShare,
     mut stop: watch::Receiver<bool>,
 ) {
     let facade = Arc::new(Facade {
@@ -107,7 +109,8 @@ pub async fn serve<S: LeaderSource>(
             },
             () = stopped(&mut stop) => return,
         };
-        let Ok(permit) = Arc::clone(&facade.connection_permits).try_acquire_owned() else {
+        let port_permit = Arc::clone(&facade.connection_permits).try_acquire_owned();
+        let Some(permits) = port_permit.ok().zip(sockets.try_acquire()) else {
             record_close(&DisconnectReason::TooManyConnections);
             continue;
         };
@@ -125,7 +128,7 @@ pub async fn serve<S: LeaderSource>(
             if let Err(reason) = end {
                 record_close(&reason);
             }
-            drop(permit);
+            drop(permits);
         });
     }
 }

@@ -61,7 +61,14 @@ async fn facade(first: LeaderState) -> Facade {
         request_bytes: 512,
     };
     let path = "/mesos".parse().expect("a path");
-    tokio::spawn(serve(listener, FakeSource(receiver), path, limits, stopped));
+    tokio::spawn(serve(
+        listener,
+        FakeSource(receiver),
+        path,
+        limits,
+        Default::default(),
+        stopped,
+    ));
     Facade {
         at,
         publish,

@@ -1,4 +1,4 @@
-//! Tests of forwarding to a leader that freezes.
+//! Tests of forwarding to a leader that freezes or changes.
 
 use axum::Router;
 use axum::http::{Method, Uri};
@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::api::responses::redirect;
+use crate::api::responses::{no_leader, not_applied, redirect};
 
 fn following(term: u64, leader: Option<&str>) -> Leadership {
     Leadership {
@@ -42,7 +42,13 @@ async fn forward_to_replaced(
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (publish, leadership) = watch::channel(following(1, Some(&address)));
-    let forwarder = Forwarder::new(Http::default(), 1, Arc::new(RandomIds), leadership.clone());
+    let forwarder = Forwarder::new(
+        Http::default(),
+        1,
+        Arc::new(RandomIds),
+        leadership.clone(),
+        Arc::default(),
+    );
     let handler = move |uri: Uri| {
         let mut response = match leadership.borrow().term {
             Term(1) => redirect(&address, &uri),
@@ -129,7 +135,13 @@ async fn neither_a_campaign_nor_a_reelection_replaces_a_leader() {
 #[tokio::test]
 async fn a_write_keeps_a_valid_request_id_of_its_client() {
     let (_publish, leadership) = watch::channel(following(1, None));
-    let forwarder = Forwarder::new(Http::default(), 1, Arc::new(RandomIds), leadership);
+    let forwarder = Forwarder::new(
+        Http::default(),
+        1,
+        Arc::new(RandomIds),
+        leadership,
+        Arc::default(),
+    );
     let echo = |headers: axum::http::HeaderMap| std::future::ready(headers);
     let router: Router = Router::new()
         .route("/", any(echo))
@@ -141,4 +153,41 @@ async fn a_write_keeps_a_valid_request_id_of_its_client() {
         let response = router.clone().oneshot(request.unwrap()).await.unwrap();
         assert_eq!(response.headers()[REQUEST_ID] == id, is_kept);
     }
+}
+
+#[tokio::test]
+async fn a_write_that_was_not_applied_waits_for_a_leader_here_and_there() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let n_calls = Arc::new(Mutex::new(0));
+    let (_publish, leadership) = watch::channel(following(1, Some(&address)));
+    let unanswered = Arc::new(Notify::new());
+    let forwarder = Forwarder::new(
+        Http::default(),
+        1,
+        Arc::new(RandomIds),
+        leadership,
+        Arc::clone(&unanswered),
+    );
+    // One router plays both masters. Each has no leader at first.
+    let handler = move |uri: Uri, headers: axum::http::HeaderMap| {
+        let mut n_calls = n_calls.lock().unwrap();
+        *n_calls += 1;
+        std::future::ready(match (*n_calls, headers.contains_key(FORWARDED_BY)) {
+            (1, false) | (3, true) => not_applied(no_leader()),
+            (_, false) => redirect(&address, &uri),
+            (n_calls, true) => text(StatusCode::OK, n_calls.to_string()),
+        })
+    };
+    let router: Router = Router::new()
+        .route("/", any(handler))
+        .layer(from_fn_with_state(forwarder, to_leader));
+    tokio::spawn(axum::serve(listener, router.clone()).into_future());
+    let request = Request::put("/").body(Body::empty()).unwrap();
+    let response = router.oneshot(request).await.unwrap();
+    assert_eq!(
+        response.into_body().collect().await.unwrap().to_bytes(),
+        "5"
+    );
+    assert!(unanswered.notified().now_or_never().is_none());
 }

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{RequestContext, WorkloadError};
 use crate::api::operator::events::EventPosition;
-use crate::context::CurrentLeader;
+use crate::leader_loss;
 use crate::metrics::services;
 use crate::slots::Slot;
 
@@ -47,6 +47,8 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
     let commit_index = context.read_barrier().await?;
     // The stream ends when credentials or ACLs change, so that the client is authorized again.
     let policy_change = context.caller().clone().policy_changed();
+    // It also ends if this master is cut off, so that the client tries another.
+    let leader_loss = leader_loss::wait_until_lost(context.cx.clone());
     let now = context.cx.clock.wall();
     let position = last_position.unwrap_or(EventPosition::after_entry(index));
     let mut subscriber = Subscriber {
@@ -68,11 +70,12 @@ pub(in crate::api) async fn stream(context: RequestContext) -> Result<Response, 
         Some(_) => {}
     }
     let rest = stream::unfold(subscriber, |mut subscriber| async {
-        Some((subscriber.next_frames().await?, subscriber))
+        Some((subscriber.next_frames().await, subscriber))
     });
     let frames = stream::iter([first_frames])
         .chain(rest)
         .take_until(policy_change)
+        .take_until(leader_loss)
         .map(Ok::<_, Infallible>);
     let headers = [
         (CONTENT_TYPE, "text/event-stream"),
@@ -94,8 +97,7 @@ fn last_event_id(context: &RequestContext) -> Result<Option<EventPosition>, Erro
 }
 
 impl Subscriber {
-    /// The next frames. The stream ends if this master is cut off, so that the client tries another.
-    async fn next_frames(&mut self) -> Option<String> {
+    async fn next_frames(&mut self) -> String {
         let deadline = Instant::now() + HEARTBEAT_INTERVAL;
         let mut frames = String::new();
         while frames.is_empty() {
@@ -113,13 +115,10 @@ impl Subscriber {
                 }
                 Ok(None) => self.skip_gap(),
                 // There was no event until the heartbeat was due.
-                Err(_) => match cx.await_leader().await {
-                    CurrentLeader::Nowhere => return None,
-                    CurrentLeader::Here(_) | CurrentLeader::There(_) => EMPTY_COMMENT.to_owned(),
-                },
+                Err(_) => EMPTY_COMMENT.to_owned(),
             };
         }
-        Some(frames)
+        frames
     }
 
     /// Jumps to the newest position, and returns the newest event of each app. These frames have no id: a client that

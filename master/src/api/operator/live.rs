@@ -14,6 +14,7 @@ use super::{
 };
 use crate::context::CurrentLeader;
 use crate::context::MasterContext;
+use crate::leader_loss;
 use crate::metrics::mesos::{self, QueueDepths};
 
 /// The context of operator handlers in a running master, backed by consensus.
@@ -98,6 +99,11 @@ impl OperatorContext for LiveContext {
     }
 
     fn writable(&self) -> Result<(), Unavailable> {
+        if leader_loss::is_lost(&self.api) {
+            return Err(Unavailable(
+                "nothing can be written: this master has lost contact with the leader".to_owned(),
+            ));
+        }
         match self.api.consensus.write_outage() {
             None => Ok(()),
             Some(reason) => Err(Unavailable(format!("nothing can be written: {reason}"))),

@@ -7,7 +7,7 @@ use axum::http::{HeaderValue, Method, Response, StatusCode, Uri};
 use super::authorized::Operator;
 use super::consistency::{AGE_HEADER, INDEX_HEADER};
 use super::{LeaderLocation, OperatorContext, OwnedView};
-use crate::api::responses::{no_leader, redirect, text};
+use crate::api::responses::{no_leader, not_applied, redirect, text};
 
 /// 200 with a body of this type.
 pub(super) fn ok_with_body(media_type: &'static str, bytes: impl Into<Body>) -> Response<Body> {
@@ -50,7 +50,7 @@ pub(super) fn redirect_unless_leader<C: OperatorContext>(
     match cx.leader() {
         LeaderLocation::Here(()) => None,
         LeaderLocation::There(http) => Some(redirect(&http, uri)),
-        LeaderLocation::Nowhere => Some(no_leader()),
+        LeaderLocation::Nowhere => Some(not_applied(no_leader())),
     }
 }
 

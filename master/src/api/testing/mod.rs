@@ -163,8 +163,11 @@ impl TestMaster {
             consensus: consensus.clone(),
             leader: leader.clone(),
             gate: consensus.gate(),
+            is_leader_lost: watch::Sender::new(false),
+            unanswered_forward: Arc::default(),
             identity: Arc::new(identity()),
-            clusters: crate::clusters::PeerClusters::start(&flags, &access).expect("a good file"),
+            clusters: crate::clusters::PeerClusters::start(&flags, &access, Default::default())
+                .expect("a good file"),
             scaling: crate::scaling::Scaling::new(&flags).expect("the flags name no files"),
             secret_keys,
             credentials: flags.credentials.clone(),

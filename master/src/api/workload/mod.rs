@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use axum::http::request::Parts;
 use regency_auth::Caller;
+use regency_raft_store::ProposeError;
 use regency_state::{Audited, Command};
 use regency_workload::json::deserialize_with_path;
 use regency_workload::{Error, Rights as _};
@@ -105,9 +106,9 @@ pub(super) async fn commit_audit_record(
         object,
         command: None,
     };
-    let verdict = leader.consensus.propose(Command::Audited(record)).await;
-    verdict
-        .map_err(WorkloadError::unavailable)?
-        .map(drop)
-        .map_err(WorkloadError::unavailable)
+    match leader.consensus.propose(Command::Audited(record)).await {
+        Ok(verdict) => verdict.map(drop).map_err(WorkloadError::unavailable),
+        Err(ProposeError::NotLeader { .. }) => Err(WorkloadError::LeadershipLost),
+        Err(error) => Err(WorkloadError::unavailable(error)),
+    }
 }

@@ -17,6 +17,8 @@ pub(in crate::api) enum WorkloadError {
     Status(StatusCode, String),
     /// The request must go to the leader at this address.
     NotLeader(String, Box<Uri>),
+    /// This master stopped leading before it did anything.
+    LeadershipLost,
 }
 
 impl WorkloadError {
@@ -59,6 +61,9 @@ impl IntoResponse for WorkloadError {
                 error.body(),
             ),
             Self::Status(code, message) => json(code, json!({"message": message})),
+            Self::LeadershipLost => {
+                responses::not_applied(Self::unavailable("No leader elected").into_response())
+            }
             Self::NotLeader(leader, uri) => {
                 let mut response = responses::redirect(&leader, &uri);
                 // The leader detects a repeated request, so a master that forwards this one may send it again.

@@ -5,19 +5,28 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use http::Uri;
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
+use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
+use regency_runtime::dial::connect_staggered;
 use regency_runtime::net::{TcpStream, from_tokio};
+use regency_runtime::sockets::{SocketPermit, SocketShare};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tower::{Service, ServiceExt as _};
+use tokio::net::lookup_host;
+use tower::Service;
 
 use super::CONNECT_TIMEOUT;
+
+/// The port of an address that names none.
+const DEFAULT_PORT: u16 = 80;
 
 type ConnectFuture = Pin<Box<dyn Future<Output = io::Result<TokioIo<Stream>>> + Send>>;
 
 /// A hyper connector over this thread's network, real or simulated.
 #[derive(Debug, Clone)]
-pub(super) struct Connector(pub(super) regency_tls::Connector);
+pub(super) struct Connector {
+    pub(super) tls: regency_tls::Connector,
+    pub(super) sockets: SocketShare,
+}
 
 impl Service<Uri> for Connector {
     type Response = TokioIo<Stream>;
@@ -29,11 +38,18 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> ConnectFuture {
-        let tls = self.0.clone();
+        let tls = self.tls.clone();
+        let permit = self.sockets.try_acquire();
         Box::pin(async move {
+            let permit = permit.ok_or_else(|| {
+                io::Error::other("the limit of open files allows no further connection")
+            })?;
             let address = uri.authority().map_or("", |authority| authority.as_str());
             let stream = tls.connect(address, || dial(&uri, address)).await?;
-            Ok(TokioIo::new(Stream(stream)))
+            Ok(TokioIo::new(Stream {
+                inner: stream,
+                _permit: permit,
+            }))
         })
     }
 }
@@ -42,17 +58,20 @@ async fn dial(uri: &Uri, address: &str) -> io::Result<TcpStream> {
     if regency_runtime::simulated() {
         return tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await?;
     }
-    // hyper's connector tries the addresses of a name concurrently (Happy Eyeballs).
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let stream = connector.oneshot(uri.clone()).await;
-    Ok(from_tokio(stream.map_err(io::Error::other)?.into_inner()))
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let connecting = async {
+        let addresses = lookup_host((host, uri.port_u16().unwrap_or(DEFAULT_PORT))).await?;
+        connect_staggered(addresses, CONNECT_TIMEOUT).await
+    };
+    connecting.await.map(from_tokio).map_err(io::Error::other)
 }
 
 /// A connection to a master.
 #[derive(Debug)]
-pub(super) struct Stream(regency_tls::Stream);
+pub(super) struct Stream {
+    inner: regency_tls::Stream,
+    _permit: SocketPermit,
+}
 
 impl Connection for Stream {
     fn connected(&self) -> Connected {
@@ -66,7 +85,7 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buf)
+        Pin::new(&mut self.inner).poll_read(cx, buf)
     }
 }
 
@@ -76,7 +95,7 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, buf)
+        Pin::new(&mut self.inner).poll_write(cx, buf)
     }
 
     fn poll_write_vectored(
@@ -84,18 +103,18 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(cx, bufs)
+        Pin::new(&mut self.inner).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.inner.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        Pin::new(&mut self.inner).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.inner).poll_shutdown(cx)
     }
 }

@@ -1,7 +1,7 @@
 //! One HTTP connection after its handshake: its requests, its timeouts and its end.
 
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -13,15 +13,17 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use regency_tls::Stream;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, interval_at, timeout};
 use tower::{Service, ServiceExt as _};
 
-use super::progress::{InFlightGuard, TimeoutKind, TrackedBody};
+use super::progress::{InFlightGuard, RequestPhase, TimeoutKind, TrackedBody};
 use super::request::{self, RequestBody};
 use super::response_budget::{BudgetExemption, ResponseAccount};
 use super::stream::TrackedStream;
-use super::{BoxError, CLOSE_GRACE, ConnectionTimeouts, HttpCapacity, LocalAddr, PeerAddr};
+use super::{
+    BoxError, CLOSE_GRACE, ConnectionTimeouts, DrainExemption, HttpCapacity, LocalAddr, PeerAddr,
+};
 use crate::metrics::OVER_LIMIT;
 
 /// Without it nginx holds a stream back until a buffer is full (`proxy_buffering` in its manual).
@@ -34,6 +36,14 @@ pub(super) struct ConnectionExtensions {
     pub(super) account: Arc<ResponseAccount>,
 }
 
+/// The events outside of a connection that may end it.
+pub(super) struct ConnectionSignals<F> {
+    pub(super) drain: F,
+    pub(super) port_full: Arc<Notify>,
+    /// Closed when the server stops.
+    pub(super) serving: watch::Receiver<()>,
+}
+
 #[derive(PartialEq, Eq)]
 enum CloseMode {
     Immediate,
@@ -41,15 +51,14 @@ enum CloseMode {
     Graceful,
 }
 
-/// Serves one connection until it ends, times out, is evicted by the response budget, or `close_signal` completes.
+/// Serves one connection until it ends, times out, is evicted by the response budget, or the server stops.
 pub(super) async fn serve_connection<S, B>(
     stream: Stream,
     extensions: ConnectionExtensions,
     service: S,
     timeouts: ConnectionTimeouts,
     capacity: HttpCapacity,
-    port_full: &Notify,
-    close_signal: impl Future<Output = ()>,
+    signals: ConnectionSignals<impl Future<Output = ()>>,
 ) where
     S: Service<Request<RequestBody>, Response = Response<B>> + Clone + Send + 'static,
     S::Error: Into<BoxError>,
@@ -62,14 +71,20 @@ pub(super) async fn serve_connection<S, B>(
         local,
         account,
     } = extensions;
+    let ConnectionSignals {
+        drain,
+        port_full,
+        mut serving,
+    } = signals;
     let progress = account.progress();
     let transport = stream.transport();
     let tracked_stream = TrackedStream::new(stream, Arc::clone(&progress));
     let handler_progress = Arc::clone(&progress);
     let handler_account = Arc::clone(&account);
     let handler = service_fn(move |request: Request<Incoming>| {
-        let in_progress = handler_progress.begin_request(request.version());
-        let mut request = request::wrap_body(request, timeouts);
+        let in_progress = handler_progress.begin_request(request.version(), request.method());
+        let progress = Arc::clone(&handler_progress);
+        let mut request = request::wrap_body(request, timeouts, Arc::clone(&progress));
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(local);
         request.extensions_mut().insert(transport.clone());
@@ -77,13 +92,24 @@ pub(super) async fn serve_connection<S, B>(
         request.extensions_mut().insert(Arc::clone(&account));
         let call = service.clone().oneshot(request);
         async move {
-            let response = call.await?;
+            let mut call = pin!(call);
+            // The stream ends a pause during a read. hyper polls the handler after each read, so it needs no waker
+            // (`poll_loop` in `src/proto/h1/dispatch.rs`).
+            let response = poll_fn(|cx| {
+                if progress.is_handler_paused() {
+                    Poll::Pending
+                } else {
+                    call.as_mut().poll(cx)
+                }
+            })
+            .await?;
             Ok::<_, S::Error>(track_response(response, account, in_progress))
         }
     });
     let builder = connection_builder(capacity);
     let connection = builder.serve_connection(TokioIo::new(tracked_stream), handler);
-    tokio::pin!(connection, close_signal);
+    tokio::pin!(connection, drain);
+    let mut awaits_drain = true;
     let check_interval = timeouts.check_interval();
     let mut ticks = interval_at(Instant::now() + check_interval, check_interval);
     let close_mode = loop {
@@ -92,7 +118,14 @@ pub(super) async fn serve_connection<S, B>(
                 count_oversized_headers(&result);
                 return;
             }
-            () = &mut close_signal => break CloseMode::Graceful,
+            () = &mut drain, if awaits_drain => {
+                awaits_drain = false;
+                if !progress.is_exempt_from_drain() {
+                    connection.as_mut().graceful_shutdown();
+                }
+                timeouts
+            }
+            _closed = serving.changed() => break CloseMode::Graceful,
             () = account.eviction.notified() => break CloseMode::Immediate,
             _ = ticks.tick() => timeouts,
             () = port_full.notified() => timeouts.when_full(),
@@ -143,18 +176,19 @@ fn track_response<B: Body>(
     account: Arc<ResponseAccount>,
     in_progress: InFlightGuard,
 ) -> Response<TrackedBody<B>> {
-    disable_proxy_buffering_if_streamed(&mut response);
-    let is_exempt = response.extensions().get::<BudgetExemption>().is_some();
-    let account = if is_exempt { None } else { Some(account) };
-    response.map(|body| TrackedBody::new(body, account, in_progress))
-}
-
-fn disable_proxy_buffering_if_streamed<B: Body>(response: &mut Response<B>) {
     let is_sized = response.body().size_hint().exact().is_some()
         || response.headers().contains_key(CONTENT_LENGTH);
-    if !is_sized {
+    let phase = if is_sized {
+        RequestPhase::SizedResponse
+    } else {
         response
             .headers_mut()
             .insert(ACCEL_BUFFERING, HeaderValue::from_static("no"));
-    }
+        RequestPhase::StreamedResponse
+    };
+    let is_exempt_from_drain = response.extensions().get::<DrainExemption>().is_some();
+    in_progress.record_response(phase, is_exempt_from_drain);
+    let is_exempt = response.extensions().get::<BudgetExemption>().is_some();
+    let account = if is_exempt { None } else { Some(account) };
+    response.map(|body| TrackedBody::new(body, account, in_progress))
 }

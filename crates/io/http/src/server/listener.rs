@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use metrics::{counter, gauge};
 use regency_runtime::net::{TcpListener, TcpStream};
+use regency_runtime::sockets::{SocketPermit, SocketShare};
 use regency_tls::Acceptor;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a new connection waits for an idle one to close.
 const EVICTION_WAIT: Duration = Duration::from_millis(100);
+const EVICTION_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Interval at which a full port is logged.
 const FULL_LOG_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -58,6 +60,7 @@ pub struct Listener {
     pub(super) acceptor: Acceptor,
     pub(super) capacity: HttpCapacity,
     permits: Arc<Semaphore>,
+    sockets: SocketShare,
     /// Notified when the port is full, which makes idle connections close.
     pub(super) port_full: Arc<Notify>,
     evicted_at: Option<Instant>,
@@ -66,7 +69,8 @@ pub struct Listener {
 
 /// Counts a connection until it is dropped.
 pub(super) struct ConnectionPermit {
-    _permit: OwnedSemaphorePermit,
+    _of_port: OwnedSemaphorePermit,
+    _of_process: SocketPermit,
 }
 
 impl Drop for ConnectionPermit {
@@ -92,10 +96,17 @@ impl Listener {
             acceptor,
             capacity,
             permits,
+            sockets: SocketShare::default(),
             port_full: Arc::default(),
             evicted_at: None,
             logged_full_at: None,
         }
+    }
+
+    /// Lets the port also count as full while `sockets` has no room.
+    #[must_use]
+    pub fn with_sockets(self, sockets: SocketShare) -> Self {
+        Self { sockets, ..self }
     }
 
     /// Accepts the next connection within the limit, and closes those beyond it.
@@ -110,8 +121,7 @@ impl Listener {
                 }
             };
             if let Some(permit) = self.acquire_permit().await {
-                gauge!(CONNECTIONS).increment(1);
-                return (stream, peer, ConnectionPermit { _permit: permit });
+                return (stream, peer, permit);
             }
             counter!(OVER_LIMIT, "limit" => "connections").increment(1);
             if self
@@ -129,8 +139,8 @@ impl Listener {
     }
 
     /// Takes a free permit, or one that an eviction of idle connections frees; `None` if the port stays full.
-    async fn acquire_permit(&mut self) -> Option<OwnedSemaphorePermit> {
-        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
+    async fn acquire_permit(&mut self) -> Option<ConnectionPermit> {
+        if let Some(permit) = self.try_acquire_permit() {
             return Some(permit);
         }
         if self
@@ -141,7 +151,22 @@ impl Listener {
         }
         self.evicted_at = Some(Instant::now());
         self.port_full.notify_waiters();
-        let freed = Arc::clone(&self.permits).acquire_owned();
-        tokio::time::timeout(EVICTION_WAIT, freed).await.ok()?.ok()
+        let deadline = Instant::now() + EVICTION_WAIT;
+        loop {
+            tokio::time::sleep(EVICTION_POLL_INTERVAL).await;
+            let permit = self.try_acquire_permit();
+            if permit.is_some() || Instant::now() >= deadline {
+                return permit;
+            }
+        }
+    }
+
+    fn try_acquire_permit(&self) -> Option<ConnectionPermit> {
+        let permit = ConnectionPermit {
+            _of_port: Arc::clone(&self.permits).try_acquire_owned().ok()?,
+            _of_process: self.sockets.try_acquire()?,
+        };
+        gauge!(CONNECTIONS).increment(1);
+        Some(permit)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http::Version;
+use http::{Method, Version};
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::Instant;
 
@@ -33,6 +33,19 @@ impl TimeoutKind {
     }
 }
 
+/// The state of the request of an HTTP/1 connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RequestPhase {
+    /// No request is in flight.
+    Idle,
+    /// The handler has not responded yet.
+    Handler { is_read: bool },
+    /// A response of known length is being sent.
+    SizedResponse,
+    /// A response of unknown length is being sent.
+    StreamedResponse,
+}
+
 /// The progress of one connection, shared by its stream, requests and response bodies.
 #[derive(Debug)]
 pub(super) struct ConnectionProgress(Mutex<ProgressState>);
@@ -50,6 +63,14 @@ struct ProgressState {
     last_sent: Instant,
     /// With HTTP/2, bytes on an idle connection may be pings, and do not begin a request.
     is_http2: bool,
+    /// That of the newest request.
+    phase: RequestPhase,
+    /// Whether the handler waits for more of the request's body.
+    awaits_body: bool,
+    /// Whether the handler must wait until its client is known to be there.
+    is_handler_paused: bool,
+    /// Whether the newest response had a `DrainExemption`.
+    is_exempt_from_drain: bool,
 }
 
 /// The input that a connection without requests in flight waits for.
@@ -70,6 +91,10 @@ impl ConnectionProgress {
             blocked_since: None,
             last_sent: Instant::now(),
             is_http2: false,
+            phase: RequestPhase::Idle,
+            awaits_body: false,
+            is_handler_paused: false,
+            is_exempt_from_drain: false,
         }))
     }
 
@@ -78,11 +103,53 @@ impl ConnectionProgress {
     }
 
     /// Counts a request as in progress until the guard is dropped.
-    pub(super) fn begin_request(self: &Arc<Self>, version: Version) -> InFlightGuard {
+    pub(super) fn begin_request(
+        self: &Arc<Self>,
+        version: Version,
+        method: &Method,
+    ) -> InFlightGuard {
         let mut state = self.lock();
         state.n_in_flight += 1;
         state.is_http2 = version == Version::HTTP_2;
+        state.phase = RequestPhase::Handler {
+            is_read: method.is_safe(),
+        };
+        state.awaits_body = false;
         InFlightGuard(Arc::clone(self))
+    }
+
+    /// Always `Idle` with HTTP/2, whose requests end independently of the connection.
+    pub(super) fn request_phase(&self) -> RequestPhase {
+        let state = self.lock();
+        if state.n_in_flight == 0 || state.is_http2 {
+            RequestPhase::Idle
+        } else {
+            state.phase
+        }
+    }
+
+    pub(super) fn set_awaits_body(&self, awaits_body: bool) {
+        self.lock().awaits_body = awaits_body;
+    }
+
+    pub(super) fn awaits_body(&self) -> bool {
+        self.lock().awaits_body
+    }
+
+    pub(super) fn set_handler_paused(&self, is_paused: bool) {
+        self.lock().is_handler_paused = is_paused;
+    }
+
+    pub(super) fn is_handler_paused(&self) -> bool {
+        self.lock().is_handler_paused
+    }
+
+    pub(super) fn is_exempt_from_drain(&self) -> bool {
+        self.lock().is_exempt_from_drain
+    }
+
+    pub(super) fn is_blocked(&self) -> bool {
+        self.lock().blocked_since.is_some()
     }
 
     /// Records that bytes were received.
@@ -133,6 +200,14 @@ impl ConnectionProgress {
 /// Counts a request as in flight until it is dropped.
 #[derive(Debug)]
 pub(super) struct InFlightGuard(Arc<ConnectionProgress>);
+
+impl InFlightGuard {
+    pub(super) fn record_response(&self, phase: RequestPhase, is_exempt_from_drain: bool) {
+        let mut state = self.0.lock();
+        state.phase = phase;
+        state.is_exempt_from_drain = is_exempt_from_drain;
+    }
+}
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {

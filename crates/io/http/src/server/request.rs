@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::ConnectionTimeouts;
+use super::progress::ConnectionProgress;
 
 /// Maximum number of bytes drained from an unread body.
 const DRAIN_BYTES_MAX: usize = 256 * 1024;
@@ -59,6 +60,7 @@ pub struct RequestBody {
     /// The first bytes of a text body, buffered until they suffice to detect a byte-order mark.
     bom_buffer: Option<BytesMut>,
     timeouts: ConnectionTimeouts,
+    progress: Arc<ConnectionProgress>,
     /// Set for a RecordIO body, which its handler may allow to stream indefinitely.
     stream: Option<InputStream>,
     /// Time at which the body was first awaited.
@@ -89,6 +91,7 @@ impl InputStream {
 pub(super) fn wrap_body(
     mut request: Request<Incoming>,
     timeouts: ConnectionTimeouts,
+    progress: Arc<ConnectionProgress>,
 ) -> Request<RequestBody> {
     let kind = BodyKind::from_headers(request.headers());
     // A client with `Expect: 100-continue` holds its body back until it is read, so there is nothing to drain.
@@ -100,6 +103,7 @@ pub(super) fn wrap_body(
     request.map(|incoming| RequestBody {
         bom_buffer: (kind == BodyKind::Text && !incoming.is_end_stream()).then(BytesMut::new),
         timeouts,
+        progress,
         stream,
         started_at: None,
         received_bytes: 0,
@@ -180,7 +184,9 @@ impl RequestBody {
         let Some(incoming) = &mut self.incoming else {
             return Poll::Ready(None);
         };
-        if let Poll::Ready(frame) = Pin::new(incoming).poll_frame(cx) {
+        let polled = Pin::new(incoming).poll_frame(cx);
+        self.progress.set_awaits_body(polled.is_pending());
+        if let Poll::Ready(frame) = polled {
             self.deadline = None;
             match &frame {
                 Some(Ok(frame)) => {

@@ -14,6 +14,7 @@ use regency_tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::half_close::HalfClose;
 use super::progress::ConnectionProgress;
 
 /// Maximum silence of the client before the connection is fully closed.
@@ -26,6 +27,9 @@ const LINGER_MAX: Duration = Duration::from_secs(30);
 pub(super) struct TrackedStream {
     stream: Stream,
     progress: Arc<ConnectionProgress>,
+    last_input: Instant,
+    /// Once the client has closed its sending side.
+    half_close: Option<HalfClose>,
     /// Once the sending side is closed.
     lingering: Option<LingerState>,
 }
@@ -41,8 +45,16 @@ impl TrackedStream {
         Self {
             stream,
             progress,
+            last_input: Instant::now(),
+            half_close: None,
             lingering: None,
         }
+    }
+
+    /// Returns how many bytes at the start of `buf` a probe has already sent; `None` if none.
+    fn skip_sent_bytes(&mut self, buf: &[u8]) -> Option<usize> {
+        let n_skipped = self.half_close.as_mut()?.skip_sent_bytes(buf.len());
+        (n_skipped > 0).then_some(n_skipped)
     }
 
     /// Records whether a write went through or is blocked by the client, and passes its result on.
@@ -63,12 +75,19 @@ impl AsyncRead for TrackedStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let filled_before = buf.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
-        if buf.filled().len() > filled_before {
-            self.progress.record_input();
+        let this = &mut *self;
+        if this.half_close.is_none() {
+            let filled_before = buf.filled().len();
+            ready!(Pin::new(&mut this.stream).poll_read(cx, buf))?;
+            if buf.filled().len() > filled_before {
+                this.last_input = Instant::now();
+                this.progress.record_input();
+                return Poll::Ready(Ok(()));
+            }
         }
-        Poll::Ready(Ok(()))
+        this.half_close
+            .get_or_insert_with(|| HalfClose::new(this.last_input))
+            .poll_end(&mut this.stream, &this.progress, cx)
     }
 }
 
@@ -78,6 +97,9 @@ impl AsyncWrite for TrackedStream {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if let Some(n_skipped) = self.skip_sent_bytes(buf) {
+            return Poll::Ready(Ok(n_skipped));
+        }
         let polled = Pin::new(&mut self.stream).poll_write(cx, buf);
         self.record_write(polled)
     }
@@ -87,6 +109,10 @@ impl AsyncWrite for TrackedStream {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let first = bufs.iter().find(|buf| !buf.is_empty());
+        if let Some(n_skipped) = first.and_then(|buf| self.skip_sent_bytes(buf)) {
+            return Poll::Ready(Ok(n_skipped));
+        }
         let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
         self.record_write(polled)
     }

@@ -9,8 +9,9 @@ use tokio::time::MissedTickBehavior;
 
 use super::HEARTBEAT_INTERVAL;
 use super::hub::{CloseReason, EventHub};
-use crate::context::{CurrentLeader, MasterContext};
+use crate::context::MasterContext;
 use crate::event_log::{audit_records, state_changes};
+use crate::leader_loss;
 use crate::metrics::mesos::count_operations;
 
 /// Applied entries that may wait to be published. On overflow, all subscribers must start again.
@@ -20,6 +21,7 @@ const ENTRIES_WAITING_MAX: usize = 16 * 1024;
 pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
     let mut entries = cx.consensus.entries(ENTRIES_WAITING_MAX);
     let mut feed = LogFeed::start(&cx, &hub);
+    let mut leader_checks = cx.is_leader_lost.subscribe();
     let mut tick = tokio::time::interval(HEARTBEAT_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -28,7 +30,10 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
                 Some(entry) => feed.publish(entry),
                 None => return,
             },
-            _ = tick.tick() => feed.heartbeat_or_close_streams(),
+            _ = tick.tick() => hub.heartbeat(),
+            Ok(()) = leader_checks.changed() => if leader_loss::is_lost(&cx) {
+                hub.close(CloseReason::NoLeader);
+            },
         }
     }
 }
@@ -85,15 +90,5 @@ impl<'a> LogFeed<'a> {
             self.hub.reset_after_gap(entry.index, entry.state);
         }
         self.last_index = entry.index;
-    }
-
-    fn heartbeat_or_close_streams(&self) {
-        match self.cx.leader() {
-            // This master is the leader, but waits for a majority to confirm that. The streams stay open.
-            CurrentLeader::Nowhere if self.cx.gate.is_in_doubt() => {}
-            // Without a leader, an open stream would look like a cluster in which nothing happens.
-            CurrentLeader::Nowhere => self.hub.close(CloseReason::NoLeader),
-            CurrentLeader::Here(_) | CurrentLeader::There(_) => self.hub.heartbeat(),
-        }
     }
 }

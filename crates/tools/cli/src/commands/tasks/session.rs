@@ -82,7 +82,7 @@ pub(super) async fn run_in_member(
     };
     tokio::select! {
         biased;
-        ended = copy_output(client, output) => ended?,
+        ended = copy_output(output) => ended?,
         Err(error) = copy_input(client, &master, &request, input, resizes) => return Err(error),
     }
     drop(raw_mode);
@@ -196,31 +196,14 @@ async fn send_input(
     }
 }
 
-/// Completes when the leader that carries the session has been replaced.
-async fn leader_replaced(client: &OperatorClient) -> anyhow::Result<Infallible> {
-    // The session may have begun under a later leader than the client knows, so the client fetches a status first. If
-    // that fails, only the silence of the stream reveals a lost leader.
-    if client.status().await.is_err() {
-        return std::future::pending().await;
-    }
-    Ok(client
-        .cancel_if_leader_replaced(std::future::pending())
-        .await?)
-}
-
-async fn copy_output(client: &OperatorClient, mut records: RecordStream) -> anyhow::Result<()> {
+async fn copy_output(mut records: RecordStream) -> anyhow::Result<()> {
     let mut stdout = tokio::io::stdout();
     let mut stderr = tokio::io::stderr();
-    let mut replaced = Box::pin(leader_replaced(client));
-    loop {
-        let record = tokio::select! {
-            biased;
-            record = records.next::<ProcessIo>() => record.context("the session broke off, which kills the command")?,
-            Err(error) = &mut replaced => return Err(error.context("the session broke off; the command's outcome is unknown")),
-        };
-        let Some(record) = record else {
-            break;
-        };
+    while let Some(record) = records
+        .next::<ProcessIo>()
+        .await
+        .context("the session broke off, which kills the command")?
+    {
         // A record without data is a control message, such as a heartbeat.
         let Some(output) = record.data else {
             continue;

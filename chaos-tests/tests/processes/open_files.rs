@@ -1,0 +1,44 @@
+//! Tests of a master at its limit of open files.
+
+use regency_chaos_tests::cluster::{Cluster, Member};
+use regency_client::Http;
+use regency_testkit::prerequisites::has_programs;
+use regency_testkit::wait::{PATIENCE, until};
+
+const FILES_MAX: usize = 256;
+
+#[tokio::test]
+async fn clients_leave_files_to_agents_and_to_the_log() {
+    if !has_programs(&["prlimit"]) {
+        return;
+    }
+    let master = Member::Master(1);
+    let mut cluster = Cluster::start(&["--masters", "1", "--agents", "1"]).await;
+    cluster.kill_all(&[master, Member::Agent(1)]).await;
+    cluster.restart_with(master, |argv| {
+        drop(argv.splice(..0, ["prlimit".to_owned(), format!("--nofile={FILES_MAX}")]))
+    });
+    cluster.leader().await;
+    let address = cluster.info(master).http.clone();
+    let http = Http::default();
+    let mut streams = Vec::new();
+    while let Ok(stream) = http.get_for_stream(&address, "/v2/events", PATIENCE).await {
+        assert_eq!(stream.status(), 200);
+        streams.push(stream);
+    }
+    // Half of so low a limit is kept for the log. Of the rest, four are kept for outgoing connections, four for new
+    // agents, and one for the known agent.
+    let n_streams = streams.len();
+    assert!(
+        (100..=FILES_MAX / 2 - 9).contains(&n_streams),
+        "{n_streams}"
+    );
+
+    // One connection is needed to read the status.
+    streams.pop();
+    cluster.restart(Member::Agent(1));
+    until("the agent is attached", || async {
+        (cluster.status(1).await?.agents_attached == 1).then_some(())
+    })
+    .await;
+}
