@@ -648,6 +648,17 @@ groups:
           description: It uses the last known address. Check its name servers. See `regency status`.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/name-lookups-fail.md'
 
+      - alert: RegencyForwardingFails
+        expr: >-
+          max by (subject) (regency:problem:present{problem="forwarding-fails"})
+          unless on() regency:page:firing
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A master cannot forward requests to the leader ({{ $labels.subject }})'
+          description: Writes that are sent to it fail. Check the firewall. See `regency status`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/forwarding-fails.md'
+
       - alert: RegencyBackupOld
         expr: >-
           max by (subject) (regency:problem:present{problem="backup-old"})

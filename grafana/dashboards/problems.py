@@ -424,6 +424,7 @@ PROBLEMS = [
         "name-lookups-fail",
         where=SUBJECT,
     ),
+    Problem(TICKET, "A master cannot forward", subjects("forwarding-fails"), "forwarding-fails", where=SUBJECT),
     Problem(TICKET, "No recent backup", subjects("backup-old"), "backup-old"),
     Problem(TICKET, "A secret cannot be read", subjects("secret-unreadable"), "secret-unreadable", where=SUBJECT),
     Problem(

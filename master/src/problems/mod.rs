@@ -6,6 +6,7 @@
 //! | `flags`, `peers` | pure: flags that differ between masters, and `--peers` that belong to other clusters |
 //! | `topology` | pure: links between masters, their distances and zones |
 //! | `process_report` | reports the observations of this process to the other masters |
+//! | `forwarding` | probes the leader at a follower whose forwarded requests get no answer |
 //! | `replication` | reads the problems of Raft replication at the leader |
 //! | `observe` | collects the observations at the leader |
 //!
@@ -16,6 +17,7 @@ mod agents;
 mod backups;
 mod clusters;
 mod flags;
+mod forwarding;
 mod jobs;
 mod masters;
 mod observe;

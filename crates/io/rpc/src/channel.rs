@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
+use regency_runtime::dial;
 use regency_runtime::net::{self, from_tokio};
 use regency_tls::{Connector, Stream};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
@@ -108,14 +108,11 @@ async fn connect_tcp(address: &str, settings: &ChannelSettings) -> io::Result<ne
     if regency_runtime::simulated() {
         return timeout(settings.connect_timeout, net::TcpStream::connect(address)).await?;
     }
-    let sockets = match settings.socket {
-        Some(socket) => vec![socket],
-        None => regency_runtime::names::resolve(address).await?,
+    let stream = match settings.socket {
+        Some(socket) => dial::connect_staggered([socket], settings.connect_timeout).await,
+        None => dial::connect(address, settings.connect_timeout).await,
     };
-    let stream = timeout(settings.connect_timeout, TcpStream::connect(&*sockets)).await??;
-    regency_runtime::names::note_connected(address, stream.peer_addr()?);
-    stream.set_nodelay(true)?;
-    Ok(from_tokio(stream))
+    stream.map(from_tokio)
 }
 
 /// Makes a connection to `address` ("host:port") and closes it again.

@@ -8,6 +8,7 @@ pub mod address;
 pub mod backoff;
 pub mod clock;
 pub mod completion;
+pub mod dial;
 pub mod files;
 pub mod huge_pages;
 pub mod ids;
@@ -16,6 +17,7 @@ pub mod names;
 pub mod net;
 pub mod shutdown;
 pub mod simulation;
+pub mod sockets;
 pub mod tasks;
 pub mod text;
 

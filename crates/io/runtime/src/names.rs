@@ -75,7 +75,7 @@ fn keep_with(address: &str, lookup: Lookup) -> Option<Arc<KeptName>> {
 ///
 /// # Errors
 /// When the lookup fails, and no earlier one of a kept name succeeded.
-pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     let Some((name, port)) = kept_name(address) else {
         return Ok(tokio::net::lookup_host(address).await?.collect());
     };
@@ -85,7 +85,7 @@ pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Records which of the results of [`resolve`] took a connection.
-pub fn note_connected(address: &str, mut socket: SocketAddr) {
+pub(crate) fn note_connected(address: &str, mut socket: SocketAddr) {
     if let Some((name, _)) = kept_name(address) {
         socket.set_port(0);
         name.record

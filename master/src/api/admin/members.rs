@@ -326,7 +326,7 @@ fn change_response(
             let leader = cx.consensus.leadership().borrow().leader.clone();
             return match leader.filter(|leader| leader.node != own_node) {
                 Some(leader) => responses::redirect(&leader.http, uri),
-                None => no_leader_response(),
+                None => responses::not_applied(no_leader_response()),
             };
         }
         MemberError::OutcomeUnknown(_) => StatusCode::SERVICE_UNAVAILABLE,
