@@ -22,13 +22,13 @@ const REPLACED_LOG: &str = "log.before";
 const KINDS: [EngineKind; 2] = [EngineKind::Sled, EngineKind::Segment];
 
 /// Path of the log of the engine that the identity names.
-pub(crate) fn current(dir: &Path, kind: EngineKind) -> PathBuf {
+pub(crate) fn current(dir: &Path, kind: EngineKind) -> io::Result<PathBuf> {
     let pending_log = pending_path(dir, kind);
-    if pending_log.exists() {
+    Ok(if pending_log.try_exists()? {
         pending_log
     } else {
         dir.join(LOG)
-    }
+    })
 }
 
 /// Returns the path at which a log for another engine is built.

@@ -10,7 +10,7 @@ use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use openraft::{OptionalSend, RaftLogReader};
-use regency_log_engine::LogRead;
+use regency_log_engine::{LogRead, is_damage};
 
 use super::memory::{MemoryLog, payload_bytes};
 use super::read_ahead::{DiskRead, ReadAhead};
@@ -51,7 +51,7 @@ impl LogReader {
                 // A concurrent truncation or purge may have invalidated the result, even an error. Read again.
                 continue;
             }
-            let mut entries = read?;
+            let mut entries = read.map_err(with_remedy)?;
             check_no_hole(&entries, &disk_read)?;
             entries.append(&mut cached);
             return Ok(entries);
@@ -135,6 +135,15 @@ fn read_cache(log: &MemoryLog, range: Range<u64>, bytes_max: usize) -> Vec<Entry
         entries.push(entry.clone());
     }
     entries
+}
+
+/// Adds the remedy to a failure of the disk, which stops this master or its start.
+fn with_remedy(error: io::Error) -> io::Error {
+    if is_damage(&error) {
+        return error;
+    }
+    let text = format!("cannot read the log: {error}; check the disk, and start this master again");
+    io::Error::new(error.kind(), text)
 }
 
 fn check_no_hole(entries: &[Entry], disk_read: &DiskRead) -> io::Result<()> {

@@ -81,7 +81,10 @@ fn change(
     // An earlier conversion may have been interrupted.
     let log = log_dir::finish_conversion(dir, from).map_err(io_error("settle the log in", dir))?;
     let replaced_path = log_dir::replaced_path(dir);
-    if from != to && replaced_path.exists() {
+    let is_in_the_way = replaced_path
+        .try_exists()
+        .map_err(io_error("look for", &replaced_path))?;
+    if from != to && is_in_the_way {
         return Err(OfflineError::InTheWay(replaced_path));
     }
     if identity.cluster.is_some() {

@@ -83,7 +83,7 @@ impl DataDir {
         let identity = identity_of(dir)?;
         let copy =
             tempfile::tempdir().map_err(io_error("make a directory in", &std::env::temp_dir()))?;
-        let log = log_dir::current(dir, identity.engine);
+        let log = log_dir::current(dir, identity.engine).map_err(io_error("look into", dir))?;
         // A master that has joined a cluster must have a log.
         if identity.cluster.is_some() {
             engine::expect_log(identity.engine, &log)?;
@@ -182,7 +182,8 @@ pub(crate) fn copy_all(from: &Path, to: &Path) -> Result<(), OfflineError> {
     for entry in std::fs::read_dir(from).map_err(io_error("list", from))? {
         let path = entry.map_err(io_error("list", from))?.path();
         let target = to.join(path.file_name().unwrap_or_default());
-        if path.is_dir() {
+        let metadata = path.metadata().map_err(io_error("look at", &path))?;
+        if metadata.is_dir() {
             std::fs::create_dir_all(&target).map_err(io_error("make", &target))?;
             copy_all(&path, &target)?;
         } else {

@@ -8,7 +8,7 @@ use regency_log_engine::RecordKind;
 use regency_rpc::proto::regency::raft::v1 as proto;
 
 use super::data_dir::DataDir;
-use super::error::OfflineError;
+use super::error::{OfflineError, io_error};
 use crate::convert;
 use crate::snapshot::{
     SnapshotError, SnapshotMember, SnapshotStore, SnapshotSummary, inspect_snapshot,
@@ -42,7 +42,7 @@ impl DataDir {
     /// When they cannot be listed.
     pub fn snapshots(&self) -> Result<Vec<StoredSnapshot>, OfflineError> {
         let dir = self.dir.join("snapshots");
-        if !dir.exists() {
+        if !dir.try_exists().map_err(io_error("look for", &dir))? {
             return Ok(Vec::new());
         }
         let files = SnapshotStore::read_only(&dir).files()?;

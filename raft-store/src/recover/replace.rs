@@ -105,11 +105,11 @@ impl Replacement {
             let from = self.staged_path(part);
             let to = self.dir.join(part);
             let backup_path = backup_dir.join(part);
-            if !from.exists() {
+            if !from.try_exists().map_err(io_error(&from))? {
                 // Already in place.
                 continue;
             }
-            if to.exists() {
+            if to.try_exists().map_err(io_error(&to))? {
                 std::fs::rename(&to, &backup_path).map_err(io_error(&to))?;
                 sync(&backup_dir)?;
             }
@@ -137,7 +137,7 @@ fn sync(dir: &Path) -> Result<(), RecoverError> {
 
 /// Makes everything below `path` durable.
 fn sync_tree(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
+    if path.metadata()?.is_dir() {
         for entry in std::fs::read_dir(path)? {
             sync_tree(&entry?.path())?;
         }

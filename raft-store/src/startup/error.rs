@@ -1,5 +1,7 @@
 //! Errors that keep a master's replication from starting.
 
+use std::path::PathBuf;
+
 use regency_log_engine::EngineError;
 
 use crate::config::ConfigError;
@@ -14,15 +16,28 @@ pub enum StartError {
     /// The configuration contradicts itself.
     #[error("the configuration cannot work")]
     Config(#[from] ConfigError),
+    /// The disk or file system failed. That is no sign of damage, so the master need not be replaced.
+    #[error(
+        "cannot {action} {path}: {cause}; check the disk, its free space and the permissions, and start this \
+         master again"
+    )]
+    Io {
+        /// The operation that failed.
+        action: &'static str,
+        /// The path of the operation.
+        path: PathBuf,
+        /// The underlying I/O error.
+        cause: std::io::Error,
+    },
     /// The data directory is not usable by this master.
     #[error(transparent)]
-    Identity(#[from] IdentityError),
+    Identity(IdentityError),
     /// The log is not usable.
     #[error(transparent)]
-    Engine(#[from] EngineError),
+    Engine(EngineError),
     /// The snapshots are not usable.
     #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
+    Snapshot(SnapshotError),
     /// The log comes from a cluster, but the file `identity` beside it names no cluster.
     #[error(
         "the log in {path} is that of a member of a cluster, but the identity beside it belongs to \
@@ -32,7 +47,7 @@ pub enum StartError {
     )]
     IdentityLost {
         /// The log.
-        path: std::path::PathBuf,
+        path: PathBuf,
     },
     /// Entries were removed from the log, and no snapshot that holds them can be read.
     #[error(
@@ -55,7 +70,7 @@ pub enum StartError {
     )]
     RolledBack {
         /// The log.
-        path: std::path::PathBuf,
+        path: PathBuf,
         /// The node that owns the directory.
         node: regency_types::NodeId,
         /// The data that another master knows to be missing.
@@ -77,3 +92,29 @@ pub enum StartError {
     #[error("replication cannot start: {0}")]
     Core(String),
 }
+
+/// Converts the error of a part of the data directory: its I/O failure to [`StartError::Io`], others to `$variant`.
+macro_rules! from_storage_error {
+    ($error:ident, $variant:ident) => {
+        impl From<$error> for StartError {
+            fn from(error: $error) -> Self {
+                match error {
+                    $error::Io {
+                        action,
+                        path,
+                        source,
+                    } => Self::Io {
+                        action,
+                        path,
+                        cause: source,
+                    },
+                    other => Self::$variant(other),
+                }
+            }
+        }
+    };
+}
+
+from_storage_error!(IdentityError, Identity);
+from_storage_error!(EngineError, Engine);
+from_storage_error!(SnapshotError, Snapshot);

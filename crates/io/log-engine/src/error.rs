@@ -93,6 +93,35 @@ impl EngineError {
             source,
         }
     }
+
+    /// The error of an `action` that reads `path`: damage if the bytes were wrong or too few, and a failure of the disk
+    /// if they could not be read.
+    pub(crate) fn reading(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Self {
+        move |error| {
+            if is_damage(&error) {
+                Self::Damaged {
+                    path: path.to_path_buf(),
+                    detail: error.to_string(),
+                }
+            } else {
+                Self::io(action, path)(error)
+            }
+        }
+    }
+}
+
+/// Whether an error is about the content of a file. No error number of the system has these kinds.
+#[must_use]
+pub fn is_damage(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
+    )
+}
+
+/// Whether `path` exists. Unlike `Path::exists`, it does not take a failure for "no".
+pub(crate) fn exists(path: &Path) -> Result<bool, EngineError> {
+    path.try_exists().map_err(EngineError::io("look for", path))
 }
 
 /// Converts a decoding error at `location` into an I/O error, as openraft expects.

@@ -29,7 +29,7 @@ mod vote;
 
 pub use disk_watch::DiskWatch;
 pub use engine::{LogBytes, LogEngine, LogRead, RecoveredLog};
-pub use error::EngineError;
+pub use error::{EngineError, is_damage};
 pub use open::{EngineKind, UnknownEngine, expect_log, open, open_with};
 pub use options::{Options, RebuildThresholds};
 pub use progress::Progress;

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use crate::engine::{LogEngine, RecoveredLog};
-use crate::error::EngineError;
+use crate::error::{EngineError, exists};
 use crate::options::Options;
 use crate::segment::SegmentEngine;
 use crate::sled::SledEngine;
@@ -109,11 +109,7 @@ pub fn expect_log(kind: EngineKind, dir: &Path) -> Result<(), EngineError> {
         EngineKind::Segment => &[meta::FILE],
     };
     for name in names {
-        let path = dir.join(name);
-        if path
-            .try_exists()
-            .map_err(EngineError::io("look for", &path))?
-        {
+        if exists(&dir.join(name))? {
             return Ok(());
         }
     }
@@ -128,11 +124,13 @@ fn refuse_other_engine(kind: EngineKind, dir: &Path) -> Result<(), EngineError> 
         EngineKind::Sled => (EngineKind::Segment, &[meta::FILE]),
         EngineKind::Segment => (EngineKind::Sled, &["witness", "conf"]),
     };
-    match names.iter().find(|name| dir.join(name).exists()) {
-        None => Ok(()),
-        Some(name) => Err(EngineError::Damaged {
-            path: dir.to_path_buf(),
-            detail: format!("'{name}' in it belongs to the engine '{other}', not to '{kind}'"),
-        }),
+    for name in names {
+        if exists(&dir.join(name))? {
+            return Err(EngineError::Damaged {
+                path: dir.to_path_buf(),
+                detail: format!("'{name}' in it belongs to the engine '{other}', not to '{kind}'"),
+            });
+        }
     }
+    Ok(())
 }

@@ -12,6 +12,7 @@
 //!    is tried again.
 //! 5. A purge writes its marker first; a truncation removes the last key first.
 //! 6. Opening may panic on damage; the panic is caught, and reported as a damaged log.
+//! 7. A recovery is stopped at a failed read, before it overwrites what it could not read (`sled/read_guard.rs`).
 //!
 //! A file that is much larger than its live data is replaced while in use (`sled/rebuild.rs`).
 //!
@@ -29,6 +30,7 @@ mod entries;
 mod open;
 mod packing;
 mod pool;
+mod read_guard;
 mod reader;
 mod rebuild;
 mod recover;
@@ -44,7 +46,7 @@ use bytes::Bytes;
 use sled::{Db, IVec};
 
 use self::entries::{entry_key, first_index_in_value, index_in_key, sled_error};
-use self::open::{catch_damage_panic, open_db};
+use self::open::{catch_damage_panic, names_with_prefix, open_db};
 use self::packing::PackedEntries;
 use self::reader::{SharedDb, SledReader};
 use self::rebuild::Rebuild;
@@ -402,7 +404,10 @@ fn sync_created(dir: &Path) -> Result<(), EngineError> {
     if let Some(parent) = dir.parent() {
         sync(parent.to_path_buf())?;
     }
-    let spilled = std::fs::read_dir(dir.join("blobs")).map_or(0, |entries| entries.count());
+    let blobs = dir.join("blobs");
+    let spilled = names_with_prefix(&blobs, "")
+        .map_err(EngineError::io("list", blobs))?
+        .len();
     if spilled > 0 {
         tracing::error!(
             spilled,

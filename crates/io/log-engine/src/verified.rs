@@ -156,7 +156,7 @@ fn check_nothing_lost(
     let records = engine
         .reader()
         .read(at.index..at.index + 1, usize::MAX)
-        .map_err(EngineError::io("read", path))?;
+        .map_err(EngineError::reading("read", path))?;
     if records.first().map(|record| record.at) != Some(at) {
         return Err(damaged(format!(
             "it ends with {:?}, but {at:?} was durable",

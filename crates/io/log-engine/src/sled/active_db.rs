@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::open::{BACKUP_PREFIX, INDEX_PREFIX, TEMPORARY_COPY};
 use crate::durable::sync_dir;
-use crate::error::EngineError;
+use crate::error::{EngineError, exists};
 
 const CURRENT: &str = "current";
 const TEMPORARY_NAME: &str = "current.new";
@@ -39,7 +39,7 @@ pub(super) fn ensure_conf_file(
     dir: &Path,
     create_db: impl FnOnce(&Path) -> Result<(), EngineError>,
 ) -> Result<(), EngineError> {
-    if dir.join(CONF).exists() {
+    if exists(&dir.join(CONF))? {
         return Ok(());
     }
     let io_error = |error| EngineError::io("make a database in", dir)(error);
@@ -68,7 +68,7 @@ pub(super) fn active_number(dir: &Path) -> Result<u64, EngineError> {
     let text = match std::fs::read_to_string(&file) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-        Err(error) => return Err(EngineError::io("read", &file)(error)),
+        Err(error) => return Err(EngineError::reading("read", &file)(error)),
     };
     let (db_name, crc) = text
         .split_once('\n')
@@ -80,7 +80,7 @@ pub(super) fn active_number(dir: &Path) -> Result<u64, EngineError> {
         .strip_prefix(REBUILT_PREFIX)
         .and_then(|number| number.parse().ok())
         .ok_or_else(|| damaged(format!("'{db_name}' is no database")))?;
-    if !path(dir, number).join("db").exists() {
+    if !exists(&path(dir, number).join("db"))? {
         return Err(damaged(format!("it names '{db_name}', which is not there")));
     }
     Ok(number)

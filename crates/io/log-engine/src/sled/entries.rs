@@ -194,7 +194,7 @@ impl EntryCursor {
         first_piece: &[u8],
         needed_bytes: usize,
     ) -> io::Result<Option<Record>> {
-        let bytes = self.join_pieces(index, first_piece);
+        let bytes = self.join_pieces(index, first_piece)?;
         if bytes.len() < needed_bytes {
             self.chain = None;
             return Ok(None);
@@ -209,17 +209,19 @@ impl EntryCursor {
     }
 
     /// The bytes of an entry that is larger than one value: `first_piece` and those after it, until one is missing.
-    fn join_pieces(&mut self, index: u64, first_piece: &[u8]) -> Vec<u8> {
+    fn join_pieces(&mut self, index: u64, first_piece: &[u8]) -> io::Result<Vec<u8>> {
         let mut bytes = first_piece.to_vec();
         for piece in 1..=u16::MAX {
             let wanted_key = entry_key(index, piece);
+            // A piece that cannot be read is not a missing one.
             let next = self
                 .values
-                .next_if(|item| matches!(item, Ok((key, _)) if key[..] == wanted_key[..]));
-            let Some(Ok((_, value))) = next else { break };
+                .next_if(|item| !matches!(item, Ok((key, _)) if key[..] != wanted_key[..]));
+            let Some(next) = next else { break };
+            let (_, value) = next.map_err(sled_error)?;
             bytes.extend_from_slice(&value);
         }
-        bytes
+        Ok(bytes)
     }
 
     /// Reads the checksum in the link record of a value, and continues the chain from it. Returns the offset of its entries.

@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 use sled::Db;
 
+use super::entries::sled_error;
+use super::read_guard::stop_at_failed_read;
 use crate::durable::sync_dir;
 use crate::error::EngineError;
 use crate::progress::Progress;
@@ -40,8 +42,12 @@ const BLOCKER_NAME: &str = "9223372036854775807";
 
 /// Opens or makes the database in `dir`.
 pub(super) fn open_db(dir: &Path, progress: &Progress) -> Result<Db, EngineError> {
-    let io_error = |error| EngineError::io("open the log in", dir)(error);
-    let exists = std::fs::metadata(dir.join("db")).is_ok_and(|db| db.len() > 0);
+    let io_error = EngineError::reading("open the log in", dir);
+    let exists = match std::fs::metadata(dir.join("db")) {
+        Ok(db) => db.len() > 0,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+        Err(error) => return Err(io_error(error)),
+    };
     if exists && let Some(db) = recover_index(dir)? {
         return Ok(db);
     }
@@ -54,7 +60,7 @@ pub(super) fn open_db(dir: &Path, progress: &Progress) -> Result<Db, EngineError
 /// Runs the interrupted first open, and makes the new index durable. Returns the database if sled had nothing to
 /// recover and opened completely.
 fn recover_index(dir: &Path) -> Result<Option<Db>, EngineError> {
-    let io_error = |error| EngineError::io("recover the log in", dir)(error);
+    let io_error = |error| EngineError::reading("recover the log in", dir)(error);
     let blocker = dir.join("blobs").join(BLOCKER_NAME);
     back_up_index(dir).map_err(io_error)?;
     std::fs::create_dir_all(&blocker).map_err(io_error)?;
@@ -98,7 +104,7 @@ fn back_up_index(dir: &Path) -> io::Result<()> {
         (Some(index), _) => index,
     };
     let backup = format!("{BACKUP_PREFIX}{index}");
-    if !dir.join(&backup).exists() {
+    if !dir.join(&backup).try_exists()? {
         copy(dir, &index, &backup)?;
     }
     Ok(())
@@ -115,7 +121,7 @@ fn copy(dir: &Path, from: &str, to: &str) -> io::Result<()> {
 }
 
 /// Names in `dir` that begin with `prefix`.
-fn names_with_prefix(dir: &Path, prefix: &str) -> io::Result<Vec<String>> {
+pub(super) fn names_with_prefix(dir: &Path, prefix: &str) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         let name = entry?.file_name();
@@ -127,8 +133,9 @@ fn names_with_prefix(dir: &Path, prefix: &str) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Opens the database. The outer error is damage, the inner one an I/O error.
+/// Opens the database. The inner error is one that sled returned.
 fn open_once(dir: &Path) -> Result<io::Result<Db>, EngineError> {
+    let indexes = names_with_prefix(dir, INDEX_PREFIX).map_err(EngineError::io("list", dir))?;
     let started_at = Instant::now();
     loop {
         let config = sled::Config::new()
@@ -136,7 +143,8 @@ fn open_once(dir: &Path) -> Result<io::Result<Db>, EngineError> {
             .cache_capacity(CACHE_BYTES)
             // Its own flusher costs latency and syncs nothing that we do not sync ourselves.
             .flush_every_ms(None);
-        match catch_damage_panic(dir, || config.open())? {
+        let open = || stop_at_failed_read(!indexes.is_empty(), || config.open());
+        match catch_damage_panic(dir, open)?.map_err(EngineError::io("read the log in", dir))? {
             Ok(db) => return Ok(Ok(db)),
             // A database closes in the background; one that was just dropped may hold its lock.
             Err(sled::Error::Io(error))
@@ -144,8 +152,7 @@ fn open_once(dir: &Path) -> Result<io::Result<Db>, EngineError> {
             {
                 std::thread::sleep(Duration::from_millis(20));
             }
-            Err(sled::Error::Io(error)) => return Ok(Err(error)),
-            Err(error) => return Err(damaged(dir, error.to_string())),
+            Err(error) => return Ok(Err(sled_error(error))),
         }
     }
 }

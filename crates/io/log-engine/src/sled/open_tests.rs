@@ -131,6 +131,22 @@ fn without_the_index_of_its_opening_a_database_is_lost() {
     assert_eq!(db.get(b"k").expect("read"), None);
 }
 
+/// A failed listing looks to sled like a directory without an index.
+#[test]
+fn a_recovery_that_overlooks_the_index_is_stopped_before_it_writes() {
+    let killed = written(1500);
+    drop(open_db(killed.path(), &Progress::UNWATCHED).expect("opens"));
+    let dir = copy_of(killed.path());
+    std::fs::remove_file(dir.path().join(only_index(dir.path()))).expect("removed");
+    let db_bytes = || std::fs::read(dir.path().join("db")).expect("readable");
+    let before = db_bytes();
+    let has_index = true;
+    let opened = stop_at_failed_read(has_index, || sled::open(dir.path()).map(drop));
+    let message = opened.expect_err("stopped").to_string();
+    assert!(message.contains("list of its files"), "{message}");
+    assert!(db_bytes() == before, "the file was changed");
+}
+
 #[test]
 fn a_panic_of_the_first_read_is_damage_with_its_place() {
     let read = catch_damage_panic::<()>(Path::new("data/log"), || panic!("cannot find pid 2"));

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 
-use super::entries::{EntryCursor, StoredEntry, first_index_in_value};
+use super::entries::{EntryCursor, StoredEntry, first_index_in_value, sled_error};
 use super::open::damaged;
 use super::{COMMITTED_KEY, PURGED_KEY, SledEngine, VOTE_KEY, entry_size};
 use crate::checksum_chain::ChecksumChain;
@@ -29,8 +29,9 @@ impl SledEngine {
         progress: &Progress,
     ) -> Result<RecoveredLog, EngineError> {
         let damage = |detail: String| damaged(dir, detail);
+        let read_error = EngineError::reading("read the log in", dir);
         let read_record = |key: &[u8]| -> Result<Option<Record>, EngineError> {
-            let value = self.db.get(key).map_err(|e| damage(e.to_string()))?;
+            let value = self.db.get(key).map_err(|e| read_error(sled_error(e)))?;
             value
                 .map(|value| Record::decode(&value))
                 .transpose()
@@ -51,12 +52,11 @@ impl SledEngine {
         } = self.scan_entries(dir, purged, progress)?;
         if let Some(index) = torn_entry_index {
             self.truncate_from(index)
-                .map_err(EngineError::io("repair", dir))?;
+                .map_err(EngineError::reading("repair", dir))?;
         }
         // Purged entries before `garbage_end` are deleted gradually. One sled value holds several entries, so the value
         // with the first live entry stays whole.
-        self.garbage_end =
-            first_index_in_value(&self.db, first).map_err(EngineError::io("read", dir))?;
+        self.garbage_end = first_index_in_value(&self.db, first).map_err(read_error)?;
         Ok(RecoveredLog {
             purged,
             last,
@@ -74,14 +74,14 @@ impl SledEngine {
         progress: &Progress,
     ) -> Result<LogEnd, EngineError> {
         let damage = |detail: String| damaged(dir, detail);
+        let read_error = EngineError::reading("read the log in", dir);
         let first = self.first_live_index;
         let mut last = purged;
         let mut torn_entry_index = None;
         let mut next = first;
         let mut sizes = VecDeque::new();
-        let mut entries =
-            EntryCursor::verifying_from(&self.db, first).map_err(|e| damage(e.to_string()))?;
-        while let Some(read) = entries.next().map_err(|e| damage(e.to_string()))? {
+        let mut entries = EntryCursor::verifying_from(&self.db, first).map_err(&read_error)?;
+        while let Some(read) = entries.next().map_err(&read_error)? {
             let StoredEntry { index, record } = read;
             if index != next {
                 return Err(damage(format!("entry {index} where {next} is expected")));
@@ -89,7 +89,7 @@ impl SledEngine {
             let Some(record) = record else {
                 // Only the very last entry can be cut short by a crash: later writes were never begun. That entry was
                 // never acknowledged.
-                let more = entries.next().map_err(|e| damage(e.to_string()))?;
+                let more = entries.next().map_err(&read_error)?;
                 if more.is_some() {
                     return Err(damage(format!("entry {index} is incomplete")));
                 }
