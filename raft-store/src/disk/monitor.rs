@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use regency_log_engine::durable::is_full as is_disk_full_error;
+use regency_log_engine::durable::is_shortage;
 use regency_telemetry::ClusterEvent;
 use tokio::sync::watch;
 
@@ -132,14 +132,14 @@ impl DiskMonitor {
         self.measure();
     }
 
-    /// Ends every wait in [`Self::retry_while_full`].
+    /// Ends every wait in [`Self::retry_during_shortage`].
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Relaxed);
     }
 
-    /// Repeats `work` as long as it fails on a full disk. `work` must clean up after a failure; `action` names it in
-    /// the log. Blocks.
-    pub(crate) fn retry_while_full<T, E: Into<io::Error>>(
+    /// Repeats `work` as long as it fails for a lack of disk space or of file descriptors. `work` must clean up after a
+    /// failure; `action` names it in the log. Blocks.
+    pub(crate) fn retry_during_shortage<T, E: Into<io::Error>>(
         &self,
         action: &str,
         mut work: impl FnMut() -> Result<T, E>,
@@ -150,13 +150,14 @@ impl DiskMonitor {
                 Ok(value) => return Ok(value),
                 Err(error) => error.into(),
             };
-            if !is_disk_full_error(&error) || self.closed.load(Ordering::Relaxed) {
+            if !is_shortage(&error) || self.closed.load(Ordering::Relaxed) {
                 return Err(error);
             }
             if !is_logged {
                 is_logged = true;
                 let dir = self.dir.display();
-                tracing::error!(%dir, %error, "disk full: cannot {action}; retrying when there is free space");
+                let error: &dyn std::error::Error = &error;
+                tracing::error!(%dir, error, "cannot {action}; retrying until there is free disk space and a free file descriptor");
             }
             std::thread::sleep(RETRY_INTERVAL);
         }

@@ -85,7 +85,7 @@ impl Writer {
         }
         match op.execute(self.engine()?) {
             Ok(()) => Ok(()),
-            Err(error) => self.retry_after_full_disk(group, error),
+            Err(error) => self.retry_after_shortage(group, error),
         }
     }
 
@@ -100,14 +100,14 @@ impl Writer {
         }
     }
 
-    /// Retries operations that failed outside a group, if a full disk is the cause. They get a group of their own,
+    /// Retries operations that failed outside a group, if a shortage is the cause. They get a group of their own,
     /// which the requests that arrive during the wait for space join.
     pub(super) fn retry_ops(&mut self, ops: Vec<EngineOp>, error: io::Error) -> io::Result<()> {
         let mut group = WriteGroup {
             ops,
             ..WriteGroup::default()
         };
-        match self.retry_after_full_disk(&mut group, error) {
+        match self.retry_after_shortage(&mut group, error) {
             Ok(()) => self.sync_and_acknowledge(&mut group),
             Err(error) => {
                 group.fail(&error);
@@ -116,7 +116,7 @@ impl Writer {
         }
     }
 
-    /// Records what is durable. After a full disk the log is reopened, and must still have all of that.
+    /// Records what is durable. After a shortage the log is reopened, and must still have all of that.
     fn note_synced(&mut self, ops: &[EngineOp]) {
         for op in ops {
             match op {
@@ -152,7 +152,7 @@ impl Writer {
         }
         failpoint!("log.sync");
         let synced = self.engine()?.sync();
-        if let Err(error) = synced.or_else(|error| self.retry_after_full_disk(&mut group, error)) {
+        if let Err(error) = synced.or_else(|error| self.retry_after_shortage(&mut group, error)) {
             group.fail(&error);
             return Err(error);
         }

@@ -1,4 +1,4 @@
-//! Retry of log writes that failed because the disk was full.
+//! Retry of log writes that failed for a *shortage*: a full disk, or a lack of file descriptors.
 //!
 //! A failed write leaves the engine in an unknown state, but everything synced before is intact on disk, as after a
 //! crash. So the engine is reopened, checked against what it must hold, truncated after the last acknowledged entry,
@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use regency_log_engine::durable::is_full;
+use regency_log_engine::durable::is_shortage;
 use regency_log_engine::{EngineError, RecoveredLog};
 use tokio::sync::mpsc::error::TryRecvError;
 
@@ -33,20 +33,20 @@ impl Writer {
     /// Repeats and syncs all operations since the last sync, after a write failed with `error`.
     ///
     /// # Errors
-    /// If the cause is not a full disk, or the reopened log has lost synced data.
-    pub(super) fn retry_after_full_disk(
+    /// If the cause is no shortage, or the reopened log has lost synced data.
+    pub(super) fn retry_after_shortage(
         &mut self,
         group: &mut WriteGroup,
         mut error: io::Error,
     ) -> io::Result<()> {
         let can_reopen = self.reopen.is_some();
-        if !can_reopen || !is_full(&error) {
+        if !can_reopen || !is_shortage(&error) {
             return Err(error);
         }
         tracing::error!(
             %error,
             free_bytes = self.disk_monitor().map_or(0, |disk_monitor| disk_monitor.disk_space().free_bytes),
-            "disk full: log writes wait until there is free space"
+            "log writes wait until there is free disk space and a free file descriptor"
         );
         // `shared.watch` detects a stalled disk by the age of the write in progress. Tell it that this wait is for
         // space, because a full disk is reported separately.
@@ -55,13 +55,13 @@ impl Writer {
         let result = loop {
             match self.reopen_and_rewrite(group, &error) {
                 Ok(()) => break Ok(()),
-                Err(next) if is_full(&next) => error = next,
+                Err(next) if is_shortage(&next) => error = next,
                 Err(fatal) => break Err(fatal),
             }
         };
         self.set_write_blocked(false);
         if result.is_ok() {
-            tracing::info!("disk space available again: pending log writes completed");
+            tracing::info!("pending log writes completed");
         }
         self.shared.watch.set_waiting_for_space(false);
         result
@@ -122,7 +122,7 @@ impl Writer {
         self.first_unsynced_index = self.first_unsynced_index.min(cut);
     }
 
-    /// Closes the engine, and opens it again as soon as the disk has space for that.
+    /// Closes the engine, and opens it again as soon as there are space and descriptors for that.
     fn reopen_engine(
         &mut self,
         group: &mut WriteGroup,
@@ -135,7 +135,7 @@ impl Writer {
         let mut delay = RETRY_FIRST;
         loop {
             let Some(reopen) = &self.reopen else {
-                // Not expected: `retry_after_full_disk` has checked that the engine can be reopened.
+                // Not expected: `retry_after_shortage` has checked that the engine can be reopened.
                 return Err(io::Error::new(cause.kind(), cause.to_string()));
             };
             match (reopen.open)() {
@@ -147,7 +147,7 @@ impl Writer {
                     self.engine = Some(engine);
                     return Ok(recovered);
                 }
-                Err(EngineError::Io { source, .. }) if is_full(&source) => {}
+                Err(EngineError::Io { source, .. }) if is_shortage(&source) => {}
                 Err(error) => return Err(io::Error::other(error)),
             }
             self.sleep_and_collect_requests(group, delay)?;
@@ -163,7 +163,7 @@ impl Writer {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "the log was opened again after the disk was full, and came back with {:?} and \
+                    "the log was opened again after a failed write, and came back with {:?} and \
                      vote {:?}; entries below {} and vote {vote:?} were durable",
                     recovered.last, recovered.vote, self.first_unsynced_index
                 ),
@@ -209,7 +209,9 @@ impl Writer {
                 Ok(request) => group.add(request),
                 Err(TryRecvError::Empty) => return Ok(()),
                 Err(TryRecvError::Disconnected) => {
-                    return Err(io::Error::other("stopped while the disk was full"));
+                    return Err(io::Error::other(
+                        "stopped while the log could not be written",
+                    ));
                 }
             }
         }

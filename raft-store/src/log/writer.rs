@@ -186,7 +186,7 @@ impl Writer {
         match self.engine()?.tidy() {
             Ok(needs_tidying) => Ok(needs_tidying),
             Err(error) => {
-                // There are no writes to repeat, but after a full disk the engine must be reopened.
+                // There are no writes to repeat, but after a shortage the engine must be reopened.
                 self.retry_ops(Vec::new(), error)?;
                 self.note_write_finished();
                 Ok(true)
@@ -270,7 +270,7 @@ impl WorkSchedule {
     }
 }
 
-/// The means to reopen the engine after a write failed on a full disk.
+/// The means to reopen the engine after a write failed for a lack of space or of descriptors.
 pub(crate) struct ReopenContext {
     pub(crate) open: Box<Opener>,
     pub(crate) disk_monitor: Arc<DiskMonitor>,

@@ -352,10 +352,9 @@ impl IncomingSnapshot {
             .path
             .with_extension(format!("{}.{COMPLETE_EXTENSION}", self.generation));
         std::fs::rename(&self.path, &complete_path).map_err(io_error("rename", &self.path))?;
-        let file = SnapshotFile::open(&complete_path)?;
         drop(generation);
         self.finished = true;
-        Ok(file)
+        Ok(file.with_path(&complete_path))
     }
 
     fn remove(&self) {

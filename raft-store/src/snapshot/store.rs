@@ -75,20 +75,20 @@ impl SnapshotStore {
         self
     }
 
-    /// Makes writes wait for space when the disk is full.
+    /// Makes writes wait when the disk is full or no file descriptor is free.
     pub(crate) fn with_disk_monitor(mut self, disk_monitor: Arc<DiskMonitor>) -> Self {
         self.disk_monitor = Some(disk_monitor);
         self
     }
 
-    /// Runs `work`, and repeats it while the disk is full if there is a disk monitor.
-    pub(crate) fn retry_while_full<T>(
+    /// Runs `work`, and repeats it while space or descriptors are lacking, if there is a disk monitor.
+    pub(crate) fn retry_during_shortage<T>(
         &self,
         action: &str,
         mut work: impl FnMut() -> Result<T, SnapshotError>,
     ) -> io::Result<T> {
         match &self.disk_monitor {
-            Some(disk_monitor) => disk_monitor.retry_while_full(action, work),
+            Some(disk_monitor) => disk_monitor.retry_during_shortage(action, work),
             None => Ok(work()?),
         }
     }
@@ -102,7 +102,7 @@ impl SnapshotStore {
         removed_members: &RemovedMembers,
         state: &State,
     ) -> io::Result<SnapshotFile> {
-        self.retry_while_full("write a snapshot", || {
+        self.retry_during_shortage("write a snapshot", || {
             self.write_with_parents(cluster, &[], meta, removed_members, state)
         })
     }
@@ -143,16 +143,17 @@ impl SnapshotStore {
             return Err(io_error("write", &temporary_path)(error));
         }
         failpoint!("snapshot.write.synced");
-        // Open it before the rename: if a newer snapshot was installed concurrently, `put_in_place` may delete this one.
+        // Open it before the rename: if a newer snapshot was installed concurrently, this one may be deleted as old.
         let snapshot = SnapshotFile::open(&temporary_path)?;
-        self.put_in_place(&temporary_path, &path)?;
+        rename(&temporary_path, &path)?;
+        self.sync_and_remove_old()?;
         let snapshot = snapshot.with_path(&path);
         metrics::snapshot_written(started_at.elapsed(), snapshot.bytes());
         Ok(snapshot)
     }
 
     /// The newest snapshot that is whole. Damaged ones are logged and passed over; the caller
-    /// must check that the log reaches back far enough for what is left.
+    /// must check that the log reaches back far enough for what is left. One that cannot be read is an error.
     pub(crate) fn load_newest(
         &self,
         cluster: Option<ClusterId>,
@@ -178,17 +179,16 @@ impl SnapshotStore {
     ) -> io::Result<SnapshotFile> {
         let path = self.path_of(last);
         if received.path.as_ref() != path {
-            self.retry_while_full("install a snapshot", || {
-                self.put_in_place(&received.path, &path)
-            })?;
+            // Two retries, because a rename that has succeeded cannot be repeated.
+            let action = "install a snapshot";
+            self.retry_during_shortage(action, || rename(&received.path, &path))?;
+            self.retry_during_shortage(action, || self.sync_and_remove_old())?;
         }
         Ok(received.clone().with_path(&path))
     }
 
-    /// Renames a synced snapshot durably, and removes the files that it makes unnecessary.
-    fn put_in_place(&self, temporary_path: &Path, path: &Path) -> Result<(), SnapshotError> {
-        std::fs::rename(temporary_path, path).map_err(io_error("replace", path))?;
-        failpoint!("snapshot.renamed");
+    /// Makes the name of a new snapshot durable, and removes the files that it makes unnecessary.
+    fn sync_and_remove_old(&self) -> Result<(), SnapshotError> {
         self.sync_dir()?;
         failpoint!("snapshot.placed");
         let files = self.files()?;
@@ -232,6 +232,13 @@ impl SnapshotStore {
         files.sort();
         Ok(files)
     }
+}
+
+/// Gives a synced snapshot its final name.
+fn rename(temporary_path: &Path, path: &Path) -> Result<(), SnapshotError> {
+    std::fs::rename(temporary_path, path).map_err(io_error("replace", path))?;
+    failpoint!("snapshot.renamed");
+    Ok(())
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ impl Storage {
             cache_bytes_max: config.log.cache_bytes_max,
             append_bytes_max: config.log.append_bytes_max,
         };
-        // The writer reopens the log after a full disk. A log that has vanished must not be created again as empty.
+        // The writer reopens the log after a failed write. A log that has vanished must not be created again as empty.
         let reopen = {
             let log = config.log;
             let path = opened.log_path;

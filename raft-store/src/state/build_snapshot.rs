@@ -41,7 +41,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
         let snapshot = {
             let meta = meta.clone();
             priority::run_at_low_priority("raft-snapshot", move || {
-                store.retry_while_full("write a snapshot", || {
+                store.retry_during_shortage("write a snapshot", || {
                     store.write_with_parents(cluster, &parents, &meta, &removed_members, &state)
                 })
             })

@@ -1,9 +1,12 @@
 //! Wrappers of `fsync` and `fdatasync` for files and directories. A simulated disk records each call, and loses
 //! unsynced data at a simulated power cut.
 
+use std::error::Error;
 use std::fs::File;
 use std::io;
 use std::path::Path;
+
+use nix::libc::{EMFILE, ENFILE};
 
 /// Makes the content of a file durable.
 ///
@@ -55,6 +58,18 @@ pub fn is_full(error: &io::Error) -> bool {
     )
 }
 
+/// Whether the error is a full disk or a lack of file descriptors. Both end when something else is freed, and leave
+/// synced data intact, so the work can be repeated.
+#[must_use]
+pub fn is_shortage(error: &io::Error) -> bool {
+    // These numbers have no `ErrorKind`, which an error that wraps another would keep.
+    let causes = std::iter::successors(Some(error as &dyn Error), |&error| error.source());
+    is_full(error)
+        || causes
+            .filter_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error())
+            .any(|errno| matches!(errno, EMFILE | ENFILE))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -70,5 +85,16 @@ mod tests {
         assert!(is_full(&enospc));
         assert!(is_full(&io::Error::from(nix::errno::Errno::EDQUOT)));
         assert!(!is_full(&io::Error::from(nix::errno::Errno::EIO)));
+    }
+
+    #[test]
+    fn a_lack_of_descriptors_is_a_shortage_even_inside_another_error() {
+        let wrapped = |errno| {
+            let cause = io::Error::from_raw_os_error(errno);
+            io::Error::other(crate::EngineError::io("open", "log")(cause))
+        };
+        assert!(is_shortage(&io::Error::from_raw_os_error(EMFILE)));
+        assert!(is_shortage(&wrapped(ENFILE)));
+        assert!(!is_shortage(&wrapped(nix::libc::EIO)));
     }
 }

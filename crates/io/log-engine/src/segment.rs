@@ -269,8 +269,10 @@ impl SegmentEngine {
 
     /// Rolls over to a new segment that begins with entry `first`.
     fn roll_over(&mut self, first: u64) -> io::Result<()> {
-        let has_spare = match self.spare.take() {
-            Some(spare) => spare.finish()?,
+        let has_spare = match self.spare.take().map(SpareSegment::finish) {
+            // The spare was begun half a segment ago, so its shortage may be over.
+            Some(Err(error)) if durable::is_shortage(&error) => false,
+            Some(finished) => finished?,
             None => false,
         };
         let segment =
