@@ -386,6 +386,7 @@ def _black_box_tests() -> list[Step]:
             "no log loses what it acknowledged",
             f"{power_loss} --model loop --rounds 2\n"
             f"{power_loss} --model fuse --rounds 6\n"
+            f"{power_loss} --model fuse --rounds 2 --fail-reads\n"
             f"{power_loss} --model fuse --rounds 3 --tear 512",
             Kind.REALTIME,
             120,

@@ -219,13 +219,13 @@ fn judge(before: &LogContents, after: &LogContents, new_log: &str) -> anyhow::Re
 }
 
 /// The vote and the entries in the log of a stopped master.
-struct LogContents {
-    vote: Option<StoredVote>,
-    entries: Vec<LogEntry>,
+pub(crate) struct LogContents {
+    pub(crate) vote: Option<StoredVote>,
+    pub(crate) entries: Vec<LogEntry>,
 }
 
 impl LogContents {
-    fn read(dir: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn read(dir: &Path) -> anyhow::Result<Self> {
         let opened = DataDir::open(dir)?;
         let mut entries = Vec::new();
         opened.entries(|entry| -> anyhow::Result<()> {
@@ -270,7 +270,7 @@ fn choose(data: &Path, rng: &mut Rng) -> anyhow::Result<BitPosition> {
 }
 
 /// All files below a directory.
-fn list(dir: &Path, each: &mut impl FnMut(PathBuf)) -> anyhow::Result<()> {
+pub(crate) fn list(dir: &Path, each: &mut impl FnMut(PathBuf)) -> anyhow::Result<()> {
     let mut paths = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         paths.push(entry?.path());
@@ -287,7 +287,7 @@ fn list(dir: &Path, each: &mut impl FnMut(PathBuf)) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     let mut files = Vec::new();
     list(from, &mut |file| files.push(file))?;
     for file in files {

@@ -1,22 +1,25 @@
-//! Crash tests with real processes that are killed at failpoints, or have a bit of their files flipped, and restart.
-//! They check that no acknowledged write is lost, votes never go back, no term has two leaders, and all states
-//! converge.
+//! Crash tests with real processes that are killed at failpoints, have a bit of their files flipped, or see a call on
+//! their files fail. They check that no acknowledged write is lost, votes never go back, no term has two leaders, and
+//! all states converge.
 //!
 //! ```sh
 //! cargo test -p regency-raft-store --test crash
 //! REGENCY_RESTARTS=1000 cargo test -p regency-raft-store --test crash -- points
 //! ```
 //!
-//! The tests are `points`, `restore`, `flips` and `large`. `REGENCY_RESTARTS` is shared by the kinds of clusters;
-//! `REGENCY_SEED` repeats the choices, though not the moments, of a run.
+//! The tests are `points`, `restore`, `flips`, `reads`, `descriptors` and `large`. `REGENCY_RESTARTS` is shared by the
+//! kinds of clusters; `REGENCY_SEED` repeats the choices, though not the moments, of a run.
 #![allow(clippy::print_stdout, reason = "printing what happened is part of it")]
 #![allow(unreachable_pub, reason = "a program of its own")]
 
+mod descriptors;
+mod failing_calls;
 mod flips;
 mod large;
 mod masters;
 mod member;
 mod points;
+mod reads;
 mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,14 +35,17 @@ const RESTARTS_SHORT: usize = 40;
 const RESTARTS_ALL: usize = 1000;
 const RESTORES_SHORT: usize = 20;
 const FLIPS_SHORT: usize = 12;
+const READS_SHORT: usize = 56;
 const ENGINES: [&str; 2] = ["sled", "segment"];
 
 fn main() -> anyhow::Result<ExitCode> {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    if let Some((word, rest)) = args.split_first()
-        && word == "member"
-    {
-        return member::run(rest).map(|()| ExitCode::SUCCESS);
+    match args.split_first() {
+        Some((word, rest)) if word == "member" => {
+            return member::run(rest).map(|()| ExitCode::SUCCESS);
+        }
+        Some((word, rest)) if word == "start-once" => return reads::start_once(rest),
+        _ => {}
     }
     let seed = prerequisites::seed();
     let restarts = std::env::var("REGENCY_RESTARTS").ok().map(|text| {
@@ -57,6 +63,10 @@ fn main() -> anyhow::Result<ExitCode> {
         trial("flips", move || {
             flips(seed, restarts.unwrap_or(FLIPS_SHORT))
         }),
+        trial("reads", move || {
+            reads(seed, restarts.unwrap_or(READS_SHORT))
+        }),
+        trial("descriptors", descriptors::run),
         trial("large", large),
     ];
     let mut arguments = Arguments::from_args();
@@ -164,6 +174,25 @@ fn restore(seed: u64, restarts: usize) -> anyhow::Result<()> {
             at(50).as_secs_f64() * 1e3,
             at(99).as_secs_f64() * 1e3,
             tally.late(),
+            begun.elapsed().as_secs_f64(),
+        );
+    }
+    Ok(())
+}
+
+fn reads(seed: u64, starts: usize) -> anyhow::Result<()> {
+    let mut rng = Rng::new(seed);
+    for engine in ENGINES {
+        let begun = Instant::now();
+        let tally = reads::run(engine, &mut rng, starts.div_ceil(ENGINES.len()))
+            .with_context(|| format!("failed reads on {engine}, seed {seed}"))?;
+        println!(
+            "reads: {engine}: {} restarts, each with another of {} calls failing; {} refused; {} writes \
+             acknowledged, none lost; {:.0} s",
+            tally.starts,
+            tally.calls,
+            tally.refused,
+            tally.acknowledged,
             begun.elapsed().as_secs_f64(),
         );
     }

@@ -301,7 +301,7 @@ pub(crate) struct Masters {
 
 /// Listeners on free ports below those that the system gives to outgoing connections: one of these
 /// could have the port of a master that is about to come back.
-fn hold_ports(n: usize) -> anyhow::Result<Vec<TcpListener>> {
+pub(crate) fn hold_ports(n: usize) -> anyhow::Result<Vec<TcpListener>> {
     static TRIED: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id().wrapping_mul(37);
     let mut held = Vec::new();

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{BufRead as _, Write as _};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,6 +31,8 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
+
+use crate::failing_calls::{self, Fault};
 
 /// So few that snapshots and purges happen all the time.
 const SNAPSHOT_EVERY_ENTRIES: u64 = 40;
@@ -211,7 +213,12 @@ fn peer(id: u64, port: u16) -> PeerSpec {
     }
 }
 
-fn config(node: u64, dir: PathBuf, engine: &str, ports: &[u16]) -> anyhow::Result<Config> {
+pub(crate) fn config(
+    node: u64,
+    dir: PathBuf,
+    engine: &str,
+    ports: &[u16],
+) -> anyhow::Result<Config> {
     let own = usize::try_from(node)?.checked_sub(1).context("node 0")?;
     let begun = Instant::now();
     let listener = loop {
@@ -271,6 +278,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
             "write" => drop(tokio::spawn(write(master.clone(), rest.parse()?))),
             "arm" => rest.parse::<CrashPoint>()?.set()?,
             "disarm" => fail::remove(rest),
+            "lack-descriptors" => failing_calls::inject(Path::new(rest), Fault::OpenAtEachSite),
             "slow" => {
                 let (point, ms) = rest.split_once(' ').context("slow needs: point ms")?;
                 fail::cfg(point, &format!("sleep({ms})")).map_err(anyhow::Error::msg)?;

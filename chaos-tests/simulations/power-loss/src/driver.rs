@@ -7,7 +7,8 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use regency_log_engine::{
-    self as engine, EngineKind, LogEngine, Options, RebuildThresholds, RecoveredLog,
+    self as engine, EngineError, EngineKind, LogEngine, Options, RebuildThresholds, RecoveredLog,
+    is_damage,
 };
 
 use crate::report::{Change, RecoveredEntry, Report};
@@ -55,8 +56,11 @@ pub(crate) fn run(orders: &DriverFlags) -> anyhow::Result<()> {
     let (mut log, found) = match engine::open_with(orders.engine, &orders.dir, &options) {
         Ok(opened) => opened,
         Err(error) => {
-            let error = anyhow::Error::new(error);
-            return print_report(&Report::Refused(format!("{error:#}")));
+            let report = match error {
+                EngineError::Io { .. } => Report::Unreadable,
+                _ => Report::Refused,
+            };
+            return print_report(&report(format!("{:#}", anyhow::Error::new(error))));
         }
     };
     print_report(&Report::Found(found.clone()))?;
@@ -85,9 +89,12 @@ fn check(log: &dyn LogEngine, found: &RecoveredLog, seed: u64) -> anyhow::Result
         let entries = match log.reader().read(next..u64::MAX, READ_BYTES_MAX) {
             Ok(entries) => entries,
             Err(error) => {
-                print_report(&Report::Wrong(format!(
-                    "entry {next} cannot be read: {error}"
-                )))?;
+                let report = if is_damage(&error) {
+                    Report::Wrong
+                } else {
+                    Report::Unreadable
+                };
+                print_report(&report(format!("entry {next} cannot be read: {error}")))?;
                 return Ok(None);
             }
         };

@@ -76,6 +76,10 @@ struct Flags {
     #[arg(long, value_name = "BYTES", value_parser = parse_sector_size)]
     tear: Option<usize>,
 
+    /// In the model `fuse`, fail one read in each process that recovers a log, except the last.
+    #[arg(long)]
+    fail_reads: bool,
+
     /// Turn these syncs into no-ops, to check that the test detects it.
     #[arg(long, value_name = "WHICH")]
     without: Option<DisabledSyncs>,
@@ -136,6 +140,10 @@ fn try_all(flags: &Flags) -> anyhow::Result<ExitCode> {
         flags.without != Some(DisabledSyncs::DirSync) || models == [CrashModel::Fuse],
         "--without dir-sync needs --model fuse"
     );
+    ensure!(
+        !flags.fail_reads || models == [CrashModel::Fuse],
+        "--fail-reads needs --model fuse"
+    );
     for model in &models {
         can_run(*model)?;
     }
@@ -194,6 +202,7 @@ fn can_run(model: CrashModel) -> anyhow::Result<()> {
 fn try_one(flags: &Flags, seed: u64, engine: EngineKind, model: CrashModel) -> anyhow::Result<u64> {
     let begun = Instant::now();
     let mut cuts = 0;
+    let mut failed_reads = 0;
     let mut promises = 0;
     let mut lost = 0;
     let mut refused = 0;
@@ -218,11 +227,13 @@ fn try_one(flags: &Flags, seed: u64, engine: EngineKind, model: CrashModel) -> a
                 CrashModel::Fuse => 4000,
             },
             without_sync: model == CrashModel::Loop && flags.without.is_some(),
+            fails_reads: flags.fail_reads,
         };
         let found = round
             .run(storage.as_mut())
             .with_context(|| format!("round {number} of {engine} in the model {model:?}"))?;
         cuts += found.cuts;
+        failed_reads += found.failed_reads;
         promises += found.promises;
         let Some((life, failure)) = found.failure else {
             continue;
@@ -241,7 +252,7 @@ fn try_one(flags: &Flags, seed: u64, engine: EngineKind, model: CrashModel) -> a
     }
     println!(
         "{engine:8} {model:?}: {} rounds, {cuts} power cuts, {promises} promises; lost {lost}, not \
-         opened {refused}, died {died}; {} s",
+         opened {refused}, died {died}; {failed_reads} failed reads; {} s",
         flags.rounds,
         begun.elapsed().as_secs()
     );

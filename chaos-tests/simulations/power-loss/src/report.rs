@@ -37,6 +37,8 @@ pub(crate) struct RecoveredEntry {
 pub(crate) enum Report {
     /// The log cannot be opened, and why.
     Refused(String),
+    /// The log cannot be opened or read because the disk failed, and how.
+    Unreadable(String),
     /// It was opened.
     Found(RecoveredLog),
     /// It has this entry.
@@ -83,6 +85,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Refused(why) => write!(f, "refused {}", why.replace('\n', " ")),
+            Self::Unreadable(why) => write!(f, "unreadable {}", why.replace('\n', " ")),
             Self::Found(found) => write!(
                 f,
                 "found {} {} {} {}",
@@ -144,6 +147,7 @@ impl FromStr for Report {
         let there = "a position is missing";
         Ok(match (word, &parts[..]) {
             ("refused", _) => Self::Refused(rest.to_owned()),
+            ("unreadable", _) => Self::Unreadable(rest.to_owned()),
             ("found", [purged, last, voted, committed]) => Self::Found(RecoveredLog {
                 purged: at(purged)?,
                 last: at(last)?,
@@ -197,6 +201,7 @@ mod tests {
                 life: 1,
             }),
             Report::Checked,
+            Report::Unreadable("I/O error".to_owned()),
             Report::Wrong("entry 4".to_owned()),
             Report::Begin(Change::Append {
                 term: 2,

@@ -21,6 +21,8 @@ use crate::storage::{Crash, Storage};
 const LIVES_MAX: u32 = 3;
 /// Number of changes after which a driver exits.
 const STEPS_MAX: u32 = 400;
+/// Most reads before the one that fails: enough to reach beyond sled's two recoveries.
+const READS_BEFORE_FAILURE_MAX: u64 = 40;
 /// A driver without output for this long counts as hung.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
@@ -29,6 +31,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(120);
 pub(crate) struct RoundResult {
     /// Power cuts after which a log was opened.
     pub(crate) cuts: u64,
+    /// Lives in which a read failed.
+    pub(crate) failed_reads: u64,
     /// Times that something was promised.
     pub(crate) promises: u64,
     /// The failure; `None` when the round passed.
@@ -64,6 +68,8 @@ pub(crate) struct Round {
     /// Counts of changes, or of lines, after which a life ends: the most there are.
     pub(crate) after_max: u64,
     pub(crate) without_sync: bool,
+    /// Whether a read fails in each life that recovers a log and crashes.
+    pub(crate) fails_reads: bool,
 }
 
 impl Round {
@@ -72,15 +78,18 @@ impl Round {
         let mut rng = SmallRng::seed_from_u64(self.seed);
         let mut expect = Oracle::default();
         let mut findings = RoundResult::default();
-        let lives = rng.random_range(1..=LIVES_MAX);
+        let lives = rng.random_range(1..=LIVES_MAX) + u32::from(self.fails_reads);
         for life in 0..=lives {
             let last = life == lives;
             let crash = (!last).then(|| Crash {
                 after: self.crash_after(&mut rng, life),
                 // The last one must be worth the check behind it.
                 power: life + 1 == lives || rng.random_bool(0.7),
+                reads_before_failure: (self.fails_reads && life > 0)
+                    .then(|| rng.random_range(0..=READS_BEFORE_FAILURE_MAX)),
             });
             let failure = self.run_driver(storage, &mut expect, life, crash)?;
+            findings.failed_reads += u64::from(storage.has_failed_read());
             findings.promises = expect.promises;
             if let Some(failure) = failure {
                 findings.failure = Some((life, failure));
@@ -186,7 +195,11 @@ impl Round {
             };
             count += 1;
             match line.parse()? {
-                Report::Refused(why) => failure = Some(Failure::Refused(why)),
+                // The next life checks that nothing was lost by it.
+                Report::Unreadable(_) | Report::Failed(_) if storage.has_failed_read() => {}
+                Report::Refused(why) | Report::Unreadable(why) => {
+                    failure = Some(Failure::Refused(why))
+                }
                 Report::Wrong(what) if !storage.ended() => failure = Some(Failure::Lost(what)),
                 Report::Wrong(_) => {}
                 Report::Failed(why) => failure = Some(Failure::Died(why)),

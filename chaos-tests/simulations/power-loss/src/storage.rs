@@ -11,6 +11,8 @@ pub(crate) struct Crash {
     pub(crate) after: u64,
     /// Whether the power fails. Otherwise the process is killed and the file system lives on.
     pub(crate) power: bool,
+    /// The number of reads that succeed before one fails. Only the strict model fails reads.
+    pub(crate) reads_before_failure: Option<u64>,
 }
 
 /// A file system that can lose its power.
@@ -32,6 +34,11 @@ pub(crate) trait Storage {
 
     /// Whether the life of the driver was ended from here.
     fn ended(&self) -> bool;
+
+    /// Whether a read failed in this life of the driver.
+    fn has_failed_read(&self) -> bool {
+        false
+    }
 
     /// Copies the log to `to`, for inspection.
     fn export(&mut self, to: &Path) -> anyhow::Result<()>;

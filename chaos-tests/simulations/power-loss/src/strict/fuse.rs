@@ -226,7 +226,12 @@ impl Filesystem for FuseDisk {
     }
 
     fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        reply.opened(FileHandle(0), FopenFlags::FOPEN_KEEP_CACHE);
+        // With its page cache, the kernel would repeat a read that fails, and hide the failure.
+        let flags = match self.disk().reads_before_failure {
+            Some(_) => FopenFlags::FOPEN_DIRECT_IO,
+            None => FopenFlags::FOPEN_KEEP_CACHE,
+        };
+        reply.opened(FileHandle(0), flags);
     }
 
     fn read(
@@ -240,7 +245,12 @@ impl Filesystem for FuseDisk {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        let disk = self.disk();
+        let mut disk = self.disk();
+        let fails = disk.reads_before_failure == Some(disk.n_reads);
+        disk.n_reads += 1;
+        if fails {
+            return reply.error(Errno::EIO);
+        }
         let Some(Node::File { now, .. }) = disk.nodes.get(&ino.0) else {
             return reply.error(Errno::EBADF);
         };

@@ -66,6 +66,10 @@ struct Disk {
     ignored: IgnoredSyncs,
     /// Changes and syncs that are still carried out.
     left: u64,
+    /// The number of reads that succeed before one fails, if one is to.
+    reads_before_failure: Option<u64>,
+    /// The reads of this mount.
+    n_reads: u64,
 }
 
 impl Disk {
@@ -77,6 +81,8 @@ impl Disk {
             sector,
             ignored,
             left: u64::MAX,
+            reads_before_failure: None,
+            n_reads: 0,
         }
     }
 

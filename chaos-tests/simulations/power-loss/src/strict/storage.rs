@@ -45,8 +45,12 @@ impl Storage for StrictDisk {
     fn mount(&mut self, crash: Option<Crash>) -> anyhow::Result<()> {
         self.driver.store(0, Ordering::SeqCst);
         self.power = crash.is_some_and(|crash| crash.power);
-        self.disk.lock().unwrap_or_else(|e| e.into_inner()).left =
-            crash.map_or(u64::MAX, |crash| crash.after);
+        {
+            let mut disk = self.disk.lock().unwrap_or_else(|e| e.into_inner());
+            disk.left = crash.map_or(u64::MAX, |crash| crash.after);
+            disk.reads_before_failure = crash.and_then(|crash| crash.reads_before_failure);
+            disk.n_reads = 0;
+        }
         let driver = Arc::clone(&self.driver);
         let off = move || {
             let pid = driver.load(Ordering::SeqCst);
@@ -71,6 +75,11 @@ impl Storage for StrictDisk {
 
     fn ended(&self) -> bool {
         self.disk.lock().unwrap_or_else(|e| e.into_inner()).left == 0
+    }
+
+    fn has_failed_read(&self) -> bool {
+        let disk = self.disk.lock().unwrap_or_else(|e| e.into_inner());
+        disk.reads_before_failure.is_some_and(|n| disk.n_reads > n)
     }
 
     fn started(&mut self, driver: Pid) {
