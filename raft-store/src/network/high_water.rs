@@ -117,14 +117,16 @@ impl DiskSamples {
 
 impl HighWaterMarks {
     /// Attaches this master's disk and loads the saved marks. Blocks on the disk.
-    pub(crate) fn attach_own_disk(&self, own: OwnDisk) {
-        let cluster = own.identity.cluster();
-        if let Some(saved) = cluster.and_then(|cluster| read_marks(&own.file, cluster)) {
+    pub(crate) fn attach_own_disk(&self, own: OwnDisk) -> std::io::Result<()> {
+        if let Some(cluster) = own.identity.cluster()
+            && let Some(saved) = read_marks(&own.file, cluster)?
+        {
             let mut table = self.table();
             table.marks.clone_from(&saved);
             table.saved = saved;
         }
         let _ = self.own.set(own);
+        Ok(())
     }
 
     fn table(&self) -> MutexGuard<'_, MarkTable> {

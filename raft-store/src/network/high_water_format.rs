@@ -48,8 +48,18 @@ pub(super) fn write_marks(
 }
 
 /// Reads the saved marks; `None` if the file is missing, incomplete, or of another cluster.
-pub(super) fn read_marks(file: &Path, cluster: ClusterId) -> Option<BTreeMap<Member, HighWater>> {
-    let bytes = std::fs::read(file).ok()?;
+pub(super) fn read_marks(
+    file: &Path,
+    cluster: ClusterId,
+) -> std::io::Result<Option<BTreeMap<Member, HighWater>>> {
+    match std::fs::read(file) {
+        Ok(bytes) => Ok(decode_marks(&bytes, cluster)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn decode_marks(bytes: &[u8], cluster: ClusterId) -> Option<BTreeMap<Member, HighWater>> {
     let (content, crc) = bytes.split_last_chunk::<4>()?;
     if u32::from_be_bytes(*crc) != crc32fast::hash(content) {
         return None;
@@ -80,14 +90,17 @@ mod tests {
             incarnation: Incarnation(22),
         };
         let marks = BTreeMap::from([(member, HighWater { term: 3, index: 9 })]);
+        let read = |cluster| read_marks(&file, ClusterId(cluster)).expect("readable");
+        assert_eq!(read(5), None);
+        read_marks(dir.path(), ClusterId(5)).expect_err("a failed read is not a missing file");
         write_marks(&file, ClusterId(5), &marks).expect("written");
-        assert_eq!(read_marks(&file, ClusterId(5)), Some(marks));
-        assert_eq!(read_marks(&file, ClusterId(6)), None);
+        assert_eq!(read(5), Some(marks));
+        assert_eq!(read(6), None);
         let mut bytes = std::fs::read(&file).expect("there");
         bytes.pop();
         std::fs::write(&file, &bytes).expect("writable");
-        assert_eq!(read_marks(&file, ClusterId(5)), None);
+        assert_eq!(read(5), None);
         std::fs::write(&file, b"").expect("writable");
-        assert_eq!(read_marks(&file, ClusterId(5)), None);
+        assert_eq!(read(5), None);
     }
 }

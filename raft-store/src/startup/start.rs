@@ -134,12 +134,18 @@ impl Consensus {
         );
         // Masters remember how far each other's votes and logs have got: their *high-water* marks. If this disk is
         // behind the mark that a peer remembers of it, it was replaced by an older copy.
-        networks.peers.high_water.attach_own_disk(OwnDisk {
+        let marks_file = config.data_dir.join("high-water");
+        let attached = networks.peers.high_water.attach_own_disk(OwnDisk {
             identity: Arc::clone(&identity),
             log: storage.log.gauge(),
             states: states.clone(),
-            file: config.data_dir.join("high-water"),
+            file: marks_file.clone(),
         });
+        attached.map_err(|cause| StartError::Io {
+            action: "read",
+            path: marks_file,
+            cause,
+        })?;
         progress.begin(StartStep::Peers);
         wrong_cluster::check(&identity, &networks.peers).await?;
         if let Some(rollback) = networks.peers.high_water.own_rollback() {
