@@ -11,7 +11,8 @@ class HttpError(Exception):
 class Connection(object):
     """A kept-alive connection for calls, one at a time."""
 
-    def __init__(self, master):
+    def __init__(self, master, context=None):
+        self._context = context
         self._host, _, self._port = master.partition(':')
         self._streams = None
         self._turn = asyncio.Lock()
@@ -20,7 +21,7 @@ class Connection(object):
         """The body of the answer to a POST, or to a GET without a body."""
         async with self._turn:
             if self._streams is None:
-                self._streams = await asyncio.open_connection(self._host, int(self._port))
+                self._streams = await asyncio.open_connection(self._host, int(self._port), ssl=self._context)
             reader, writer = self._streams
             send(writer, path, body, headers)
             status, head = await read_head(reader)
@@ -80,27 +81,34 @@ async def events(reader):
 
 
 class Framework(object):
-    """A subscribed framework. Whoever makes it gives a coroutine that answers each of its offers."""
+    """A subscribed framework. Whoever makes it gives a coroutine that answers each of its offers.
 
-    def __init__(self, master, name, role, answer):
+    With an `ssl.SSLContext` it uses HTTPS.
+    """
+
+    def __init__(self, master, name, role, answer, context=None):
         self.name = name
         self.role = role
         self._master = master
         self._answer = answer
-        self._calls = Connection(master)
+        self._context = context
+        self._calls = Connection(master, context)
         # Acknowledgements do not hold up the answers to offers.
-        self._acknowledgements = Connection(master)
+        self._acknowledgements = Connection(master, context)
         self._acknowledging = set()
         self._n_tasks = 0
         # Offers that are declined with the next call, by refuse_seconds.
         self._declined = {}
 
-    async def subscribe(self):
+    async def subscribe(self, **fields):
+        """`fields` are further ones of its FrameworkInfo. With an `id`, it takes the place of that framework."""
         host, _, port = self._master.partition(':')
-        reader, self._stream = await asyncio.open_connection(host, int(port), limit=1 << 24)
+        reader, self._stream = await asyncio.open_connection(host, int(port), limit=1 << 24, ssl=self._context)
         info = {'user': 'root', 'name': self.name, 'roles': [self.role],
-                'capabilities': [{'type': 'MULTI_ROLE'}]}
+                'capabilities': [{'type': 'MULTI_ROLE'}], **fields}
         body = {'type': 'SUBSCRIBE', 'subscribe': {'framework_info': info}}
+        if 'id' in info:
+            body['framework_id'] = info['id']
         send(self._stream, '/api/v1/scheduler', body)
         status, head = await read_head(reader)
         if status != 200:
@@ -147,7 +155,7 @@ class Framework(object):
             await self._call('DECLINE', {'offer_ids': offers,
                                          'filters': {'refuse_seconds': refuse_seconds}})
 
-    async def launch(self, offer, cpus, mem):
+    async def launch(self, offer, cpus, mem, command='exec sleep 1000'):
         """One task; the rest is not refused."""
         self._n_tasks += 1
         name = 'task-%d' % self._n_tasks
@@ -155,22 +163,30 @@ class Framework(object):
                       'allocation_info': {'role': self.role}}
                      for what, amount in (('cpus', cpus), ('mem', mem))]
         task = {'name': name, 'task_id': {'value': name}, 'agent_id': offer['agent_id'],
-                'command': {'value': 'exec sleep 1000'}, 'resources': resources}
+                'command': {'value': command}, 'resources': resources}
         launch = {'type': 'LAUNCH', 'launch': {'task_infos': [task]}}
         await self.call('ACCEPT', offer_ids=[offer['id']], operations=[launch],
                         filters={'refuse_seconds': 0})
 
     async def end(self):
         """Ends it with its tasks, if the master still knows it."""
-        for running in [self.reading] + list(self._acknowledging):
-            running.cancel()
+        self._stop_reading()
         try:
             await self.call('TEARDOWN')
         except (OSError, EOFError, HttpError):
             pass
+        self.close()
+
+    def close(self):
+        """Disconnects without a call."""
+        self._stop_reading()
         self._stream.close()
         self._calls.close()
         self._acknowledgements.close()
+
+    def _stop_reading(self):
+        for running in [self.reading] + list(self._acknowledging):
+            running.cancel()
 
 
 def amount(offer, name):

@@ -13,6 +13,7 @@ from typing import Any
 
 from harness import CHECKOUT, prometheus
 from harness.cluster import Word
+from harness.lan import Lan
 from harness.tls_cluster import TlsCluster, example_hosts, tls_flags
 from harness.traefik import default_certificate
 from harness.wait import eventually
@@ -35,6 +36,7 @@ class Machines(TlsCluster):
 
     def __init__(self, program: Path, directory: Path, stack: ExitStack) -> None:
         super().__init__("discovery", program, directory, stack, example_hosts(ADDRESSES))
+        self.lan = Lan(self)
         self.docker = directory / "docker"
         self.environment["DOCKER_HOST"] = f"unix://{self.docker}/docker.sock"
         (directory / "bin/docker").symlink_to(self.docker / "docker")
@@ -59,22 +61,12 @@ class Machines(TlsCluster):
         self.start_traefik()
 
     def connect_agents(self) -> None:
-        # Without a hardware address of its own, a bridge changes it as ports are added.
-        self.run("ip", "link", "add", "lan", "address", "02:00:00:00:00:01", "up", "type", "bridge")
-        for node in MASTERS:
-            self.run("ip", "address", "add", f"{ADDRESSES[f'm{node}']}/24", "dev", "lan")
+        self.lan.create(ADDRESSES[f"m{node}"] for node in MASTERS)
         for name in AGENTS:
-            namespace = self.directory / f"{name}.net"
-            namespace.touch()
-            self.run("unshare", f"--net={namespace}", "ip", "link", "set", "lo", "up")
-            self.stack.callback(self.run, "umount", namespace)
-            self.run("ip", "link", "add", name, "type", "veth", "peer", "name", "eth0", "netns", namespace)
-            self.run("ip", "link", "set", name, "master", "lan", "up")
-            self.run_on(name, "ip", "address", "add", f"{ADDRESSES[name]}/24", "dev", "eth0")
-            self.run_on(name, "ip", "link", "set", "eth0", "up")
+            self.lan.connect(name, ADDRESSES[name])
 
     def launcher(self, name: str) -> list[Word]:
-        return ["nsenter", f"--net={self.directory / name}.net"] if name in AGENTS else []
+        return self.lan.launcher(name)
 
     def run_on(self, machine: str, *words: Word) -> str:
         return self.run(*self.launcher(machine), *words)
