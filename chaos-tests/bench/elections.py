@@ -1,6 +1,7 @@
 """Counts the elections of real masters whose packets to each other are delayed and lost. Needs root and iproute2.
 
 Each BINARY runs clusters of three masters, all at the same time. No master fails, so every election is spurious.
+With `--loopback --busy 3`, the machine is busy instead.
 """
 
 from __future__ import annotations
@@ -17,8 +18,9 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from http.client import HTTPException
 from pathlib import Path
 from statistics import median
@@ -27,6 +29,7 @@ from harness.cluster import Cluster, Host, Ports
 from harness.http import Json, Refusal
 from harness.status import leader_status
 from harness.wait import until
+from harness.workspace import running
 
 # Masters listen on NEAR and know each other as FAR, which is behind the tun device. RFC 2544 reserves both.
 NEAR = "198.18.0.1"
@@ -40,6 +43,17 @@ IFF_NO_PI = 0x1000
 MASTERS = (1, 2, 3)
 FIRST_PORT = 20000
 WRITE_INTERVAL_SECONDS = 0.05
+
+# The load of `regency-bench raft starvation`, whose members are not programs that could be chosen.
+COMPUTE = "while True: pass"
+WRITE_AND_SYNC = """
+import os, sys
+while True:
+    with open(sys.argv[1], "wb", buffering=0) as file:
+        for _ in range(256):
+            file.write(bytes(1 << 20))
+        os.fsync(file)
+"""
 
 
 class LossyLink:
@@ -139,6 +153,19 @@ class Contender(Cluster):
         )
 
 
+@contextmanager
+def busy_machine(n_per_processor: int, directory: Path) -> Iterator[None]:
+    """Processes that compute, and one that writes in `directory`. None at all for 0."""
+    programs = [COMPUTE] * n_per_processor * len(os.sched_getaffinity(0))
+    programs += [WRITE_AND_SYNC] if programs else []
+    with ExitStack() as stack:
+        # With autogroups the kernel shares processors between sessions first: sched(7).
+        commands = [["setsid", sys.executable, "-c", it, str(directory / "ballast")] for it in programs]
+        processes = [stack.enter_context(running(it)) for it in commands]
+        yield
+        assert all(it.poll() is None for it in processes), "a process of the load has ended"
+
+
 def parse_flags() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("binaries", nargs="+", metavar="BINARY")
@@ -147,6 +174,9 @@ def parse_flags() -> argparse.Namespace:
     parser.add_argument("--jitter", type=float, default=10, help="greatest deviation from it, in ms")
     parser.add_argument("--loss", type=float, default=1, help="packets lost in each direction, in percent")
     parser.add_argument("--loopback", action="store_true", help="no delay and no loss; for a busy machine")
+    parser.add_argument(
+        "--busy", type=int, default=0, help="processes that compute, for each processor; one more writes"
+    )
     parser.add_argument("--timings", default="lan", help="profiles, separated by commas; one cluster for each")
     parser.add_argument("--master-flag", action="append", default=[], help="extra flag for every master")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="a new directory for data and logs")
@@ -155,6 +185,8 @@ def parse_flags() -> argparse.Namespace:
         parser.error(f"--jitter {flags.jitter} must be from 0 to --delay {flags.delay}")
     if not 0 <= flags.loss < 100:
         parser.error(f"--loss {flags.loss} must be at least 0 and below 100")
+    if flags.busy < 0:
+        parser.error(f"--busy {flags.busy} must be at least 0")
     return flags
 
 
@@ -172,7 +204,8 @@ def run(flags: argparse.Namespace, directory: Path) -> None:
             cluster.start_masters()
         for cluster in clusters:
             cluster.leader_status()
-        print(*threads.map(lambda cluster: cluster.measure(flags.seconds), clusters), sep="\n")
+        with busy_machine(flags.busy, directory):
+            print(*threads.map(lambda cluster: cluster.measure(flags.seconds), clusters), sep="\n")
     if link:
         print(link.summary())
 
