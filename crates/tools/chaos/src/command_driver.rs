@@ -1,8 +1,8 @@
 //! Driver for a user's own cluster: a file names its members and the shell commands that kill, freeze, thaw
-//! and start them.
+//! and start them, and those that begin and end other faults.
 
 use std::path::Path;
-use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -11,8 +11,10 @@ use regency_runtime::{address, text};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use crate::driver::{Driver, Kind, Member, MemberAddress, ProcessExit, ProcessState};
+use crate::driver::{Driver, Kind, Member, MemberAction, MemberAddress, ProcessExit, ProcessState};
+use crate::fault_commands::{FaultCommands, FaultDefinition};
 use crate::scenario::Nemesis;
+use crate::shell::ShellCommand;
 
 /// Default timeout of a command.
 const COMMAND_TIMEOUT_SECS: u64 = 30;
@@ -34,6 +36,9 @@ pub struct ClusterFile {
     /// The agents; may be left out.
     #[serde(default)]
     pub agent: Vec<MemberCommands>,
+    /// The commands of other faults than kills and freezes.
+    #[serde(default)]
+    pub fault: Vec<FaultDefinition>,
     /// Timeout of a command, in seconds.
     #[serde(default = "command_timeout")]
     pub command_timeout_secs: u64,
@@ -68,6 +73,7 @@ pub struct MemberCommands {
 #[derive(Debug)]
 pub struct CommandDriver {
     file: ClusterFile,
+    faults: Arc<FaultCommands>,
     http: Http,
     /// Members to resume and to restart at the end. A member is entered before its `freeze` or `kill` runs, which may be
     /// interrupted, and removed once its `thaw` or `start` has succeeded.
@@ -109,7 +115,13 @@ impl CommandDriver {
         for member in file.master.iter_mut().chain(&mut file.agent) {
             member.http = address::host_port(&member.http, None).context("'http'")?;
         }
+        let hosts = file
+            .master
+            .iter()
+            .map(|it| (it.id, host(&it.http).to_owned()));
+        let timeout = Duration::from_secs(file.command_timeout_secs);
         Ok(Self {
+            faults: Arc::new(FaultCommands::new(&file.fault, hosts.collect(), timeout)?),
             file,
             http: Http::default(),
             frozen: Vec::new(),
@@ -132,26 +144,14 @@ impl CommandDriver {
         commands.with_context(|| format!("{member} is not in the cluster file"))
     }
 
-    async fn run_shell(&self, member: Member, action: &str, line: &str) -> anyhow::Result<String> {
-        let mut command = tokio::process::Command::new("/bin/sh");
+    fn required_command(
+        &self,
+        member: Member,
+        action: MemberAction,
+    ) -> anyhow::Result<ShellCommand> {
+        let command = self.command(member, action);
         command
-            .args(["-c", line])
-            .stdin(Stdio::null())
-            // Ctrl-C is for the run, and not for members that it started.
-            .process_group(0)
-            .kill_on_drop(true);
-        let limit = Duration::from_secs(self.file.command_timeout_secs);
-        let output = tokio::time::timeout(limit, command.output())
-            .await
-            .with_context(|| format!("'{action}' of {member} timed out after {limit:?}"))?
-            .with_context(|| format!("'{action}' of {member}"))?;
-        anyhow::ensure!(
-            output.status.success(),
-            "'{action}' of {member}: {}: {}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr).trim()
-        );
-        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+            .with_context(|| format!("the cluster file has no command for {action:?} of {member}"))
     }
 
     /// An interrupted kill command may take effect late. Returns whether the member has stopped.
@@ -177,7 +177,35 @@ impl CommandDriver {
     }
 }
 
+/// The host of `host:port`, without the brackets of IPv6.
+fn host(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_matches(['[', ']'])
+}
+
 impl Driver for CommandDriver {
+    fn command(&self, member: Member, action: MemberAction) -> Option<ShellCommand> {
+        let commands = self.commands_for(member).ok()?;
+        let (field, line) = match action {
+            MemberAction::Start => ("start", &commands.start),
+            MemberAction::Kill => ("kill", &commands.kill),
+            MemberAction::Freeze => ("freeze", commands.freeze.as_ref()?),
+            MemberAction::Thaw => ("thaw", commands.thaw.as_ref()?),
+            MemberAction::Observe => ("state", commands.state.as_ref()?),
+        };
+        Some(ShellCommand {
+            label: format!("'{field}' of {member}"),
+            line: line.clone(),
+            variables: Vec::new(),
+            timeout: Duration::from_secs(self.file.command_timeout_secs),
+            ends_fault: matches!(action, MemberAction::Start | MemberAction::Thaw),
+        })
+    }
+
+    fn fault_commands(&self) -> Option<&Arc<FaultCommands>> {
+        Some(&self.faults)
+    }
+
     fn http(&self) -> Http {
         self.http.clone()
     }
@@ -212,8 +240,9 @@ impl Driver for CommandDriver {
             Nemesis::AgentKill if self.file.agent.is_empty() => {
                 unavailable("the cluster file has no agent")
             }
-            Nemesis::ClockJump => unavailable("cannot change the clocks of this cluster"),
-            Nemesis::CpuStarvation => unavailable("the masters run on other machines"),
+            fault if fault.is_switchable() && !self.faults.defines(fault) => {
+                unavailable("no 'fault' of the cluster file has it in 'kinds'")
+            }
             Nemesis::Upgrade
             | Nemesis::MembershipChurn
             | Nemesis::DeletedDataDir
@@ -222,19 +251,13 @@ impl Driver for CommandDriver {
             | Nemesis::PartitionAgents
             | Nemesis::SnapshotRestore => unavailable("not supported with --cluster"),
             fault if fault.failpoint().is_some() => unavailable("the masters have no failpoints"),
-            fault if fault.needs_faulty_disks() => {
-                unavailable("cannot inject disk faults on other machines")
-            }
-            fault if fault.needs_namespaces() => {
-                unavailable("cannot inject packet loss on other machines")
-            }
-            fault if fault.needs_link_proxies() => unavailable("no proxies between the masters"),
             _ => None,
         }
     }
 
     async fn start(&mut self, member: Member) -> anyhow::Result<()> {
-        self.run_shell(member, "start", &self.commands_for(member)?.start)
+        self.required_command(member, MemberAction::Start)?
+            .run()
             .await?;
         self.killed.retain(|killed| *killed != member);
         Ok(())
@@ -243,9 +266,8 @@ impl Driver for CommandDriver {
     async fn kill(&mut self, member: Member) -> anyhow::Result<bool> {
         let was_running = self.observe(member).await? != ProcessState::Gone;
         self.killed.push(member);
-        let killed = self
-            .run_shell(member, "kill", &self.commands_for(member)?.kill)
-            .await;
+        let kill = self.required_command(member, MemberAction::Kill)?;
+        let killed = kill.run().await;
         if was_running {
             // A failure counts only here: the command may well fail for a member that had already exited.
             killed?;
@@ -253,51 +275,45 @@ impl Driver for CommandDriver {
         self.frozen.retain(|frozen| *frozen != member);
         let deadline = Instant::now() + GONE_WITHIN;
         while self.observe(member).await? != ProcessState::Gone {
-            anyhow::ensure!(
-                Instant::now() < deadline,
-                "{member} still responds {GONE_WITHIN:?} after it was killed; is it restarted \
-                 automatically?"
-            );
+            if Instant::now() >= deadline {
+                let observed = format!(
+                    "it still responds after {GONE_WITHIN:?}; is it restarted automatically?"
+                );
+                return Err(kill.without_effect(&observed).into());
+            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(was_running)
     }
 
     async fn freeze(&mut self, member: Member) -> anyhow::Result<()> {
-        let line = self
-            .commands_for(member)?
-            .freeze
-            .clone()
-            .context("no 'freeze'")?;
+        let freeze = self.required_command(member, MemberAction::Freeze)?;
         self.frozen.push(member);
-        self.run_shell(member, "freeze", &line).await?;
+        freeze.run().await?;
         Ok(())
     }
 
     async fn thaw(&mut self, member: Member) -> anyhow::Result<()> {
-        let line = self
-            .commands_for(member)?
-            .thaw
-            .clone()
-            .context("no 'thaw'")?;
-        self.run_shell(member, "thaw", &line).await?;
+        self.required_command(member, MemberAction::Thaw)?
+            .run()
+            .await?;
         self.frozen.retain(|frozen| *frozen != member);
         Ok(())
     }
 
     async fn observe(&mut self, member: Member) -> anyhow::Result<ProcessState> {
-        let commands = self.commands_for(member)?.clone();
-        if let Some(line) = &commands.state {
-            let output = self.run_shell(member, "state", line).await?;
-            return match output.as_str() {
+        if let Some(state) = self.command(member, MemberAction::Observe) {
+            return match state.run().await?.as_str() {
                 "runs" => Ok(ProcessState::Runs),
                 "frozen" => Ok(ProcessState::Frozen),
                 "gone" => Ok(ProcessState::Gone),
-                _ => anyhow::bail!(
-                    "'state' of {member} prints '{output}'; expected runs, frozen or gone"
-                ),
+                other => {
+                    let what = format!("prints '{other}'; expected runs, frozen or gone");
+                    Err(state.failure(&what).into())
+                }
             };
         }
+        let commands = self.commands_for(member)?;
         if self.responds(member.kind, &commands.http).await {
             Ok(ProcessState::Runs)
         } else if self.frozen.contains(&member) {
@@ -308,8 +324,9 @@ impl Driver for CommandDriver {
     }
 
     async fn restore(&mut self) -> Vec<anyhow::Error> {
-        let mut errors = Vec::new();
-        for member in std::mem::take(&mut self.frozen) {
+        // Members stay listed until they are restored, because this may be interrupted and called again.
+        let mut errors = self.faults.end_all().await;
+        for member in self.frozen.clone() {
             // If the freeze command was interrupted, there may be nothing to thaw.
             if let Err(error) = self.thaw(member).await
                 && !matches!(self.observe(member).await, Ok(ProcessState::Runs))
@@ -317,12 +334,14 @@ impl Driver for CommandDriver {
                 errors.push(error.context(format!("{member} may still be frozen")));
             }
         }
-        for member in std::mem::take(&mut self.killed) {
+        for member in self.killed.clone() {
             let has_stopped = self.wait_for_late_kill(member).await;
             if has_stopped && let Err(error) = self.start(member).await {
                 errors.push(error.context(format!("{member} may still be down")));
             }
         }
+        self.frozen.clear();
+        self.killed.clear();
         errors
     }
 
@@ -418,7 +437,7 @@ mod tests {
         let error = driver.start(Member::master(1)).await.expect_err("it fails");
         let error = error.to_string();
         assert!(
-            error.contains("'start' of master 1") && error.ends_with(": no"),
+            error.starts_with("'start' of master 1 failed (exit status: 3): no (command: echo no"),
             "{error}"
         );
     }

@@ -14,9 +14,12 @@ use regency_client::Http;
 use serde::{Deserialize, Serialize};
 
 use crate::disk::FaultyDisk;
+use crate::fault_commands::FaultCommands;
 use crate::links::Links;
+use crate::name_server::NameServer;
 use crate::namespaces::NetworkLink;
 use crate::scenario::Nemesis;
+use crate::shell::ShellCommand;
 
 /// Exit status of a Rust program whose main thread panicked.
 const PANICKED: i32 = 101;
@@ -69,6 +72,44 @@ impl fmt::Display for Member {
         match self.kind {
             Kind::Master => write!(f, "master {}", self.id),
             Kind::Agent => write!(f, "agent {}", self.id),
+        }
+    }
+}
+
+/// An action of a driver on a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberAction {
+    /// [`Driver::start`].
+    Start,
+    /// [`Driver::kill`].
+    Kill,
+    /// [`Driver::freeze`].
+    Freeze,
+    /// [`Driver::thaw`].
+    Thaw,
+    /// [`Driver::observe`].
+    Observe,
+}
+
+/// One of the things on which a switchable fault acts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FaultTarget {
+    /// The master of this id, or its machine.
+    Master(u64),
+    /// The messages from one master to another.
+    Link {
+        /// The sender.
+        from: u64,
+        /// The receiver.
+        to: u64,
+    },
+}
+
+impl fmt::Display for FaultTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Master(id) => write!(f, "master {id}"),
+            Self::Link { from, to } => write!(f, "{from}→{to}"),
         }
     }
 }
@@ -230,6 +271,22 @@ pub trait Driver: Send {
 
     /// Unexpected exits, each reported once.
     fn crashes(&mut self) -> anyhow::Result<Vec<ProcessExit>>;
+
+    /// The user's command for an action, if this driver runs such commands.
+    fn command(&self, member: Member, action: MemberAction) -> Option<ShellCommand> {
+        let _ = (member, action);
+        None
+    }
+
+    /// The user's commands for switchable faults, which then replace the means of this machine.
+    fn fault_commands(&self) -> Option<&Arc<FaultCommands>> {
+        None
+    }
+
+    /// The name server of the masters, if it can be silenced.
+    fn name_server(&self) -> Option<&NameServer> {
+        None
+    }
 
     /// The links between masters, if faults can be injected into them.
     fn links(&self) -> Option<&Arc<Links>> {

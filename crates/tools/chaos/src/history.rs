@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::app_history::App;
 use crate::job_history::JobHistory;
 use crate::outages::Outage;
+use crate::phases::FaultPhase;
 pub use crate::samples::{AgentSample, SampleContent, StateSample};
 use crate::stateful_history::StatefulHistory;
 
@@ -54,6 +55,12 @@ pub struct History {
     pub crashes: Vec<String>,
     /// Other wrong behaviour of the cluster.
     pub findings: Vec<String>,
+    /// The time at which each crash and finding was first noticed.
+    pub noticed_at_us: BTreeMap<String, u64>,
+    /// Commands of the cluster file that failed, hung or had no effect.
+    pub failed_commands: Vec<String>,
+    /// The beginnings and ends of faults.
+    pub phases: Vec<FaultPhase>,
     /// The write outage that each fault caused.
     pub outages: Vec<Outage>,
     /// The longest allowed write outage, in milliseconds.
@@ -85,6 +92,9 @@ pub struct History {
 /// The outcome of one `overload` fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OverloadOutcome {
+    /// Time at which it was known.
+    #[serde(default)]
+    pub at_us: u64,
     /// Number of agents registered before the fault; none of them was killed.
     pub n_agents: u64,
     /// The agents that were marked unreachable.
@@ -95,6 +105,12 @@ pub struct OverloadOutcome {
 }
 
 impl History {
+    /// The writes that succeeded, in the order of their ends.
+    pub fn acknowledged_writes(&self) -> impl DoubleEndedIterator<Item = &Operation> {
+        let operations = self.operations.iter();
+        operations.filter(|operation| operation.outcome == OperationOutcome::Written)
+    }
+
     /// The operations of each register, in the order of their ends.
     #[must_use]
     pub fn registers(&self) -> BTreeMap<&str, Vec<&Operation>> {
@@ -317,6 +333,9 @@ pub struct MemorySample {
 /// A corruption of a master's files while it was down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Corruption {
+    /// Time at which the reaction was known.
+    #[serde(default)]
+    pub at_us: u64,
     /// Id of the master.
     pub master: u64,
     /// The corrupted file and bit.

@@ -1,7 +1,7 @@
 //! Network namespaces for masters, connected by a bridge. An interface that is taken off the bridge loses
 //! every packet without an error, like a pulled cable.
 
-use std::net::{IpAddr, Ipv4Addr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -34,6 +34,8 @@ pub struct Namespaces {
 pub struct NetworkLink {
     interface: String,
     bridge: String,
+    namespace: PathBuf,
+    address: IpAddr,
 }
 
 /// Keeps a [`NetworkLink`] disconnected, and reconnects it on drop.
@@ -135,6 +137,8 @@ impl Namespaces {
         NetworkLink {
             interface: self.name(number),
             bridge: self.bridge.clone(),
+            namespace: self.path(number),
+            address: self.address(number),
         }
     }
 
@@ -143,15 +147,31 @@ impl Namespaces {
     /// # Errors
     /// When the namespace is gone.
     pub fn listen(&self, number: u16) -> anyhow::Result<TcpListener> {
+        self.bind_within(number, |address| TcpListener::bind((address, 0)))
+    }
+
+    /// Binds a UDP port within a namespace, without moving the caller into it.
+    ///
+    /// # Errors
+    /// When the namespace is gone.
+    pub fn bind_udp(&self, number: u16, port: u16) -> anyhow::Result<UdpSocket> {
+        self.bind_within(number, move |address| UdpSocket::bind((address, port)))
+    }
+
+    fn bind_within<S: Send + 'static>(
+        &self,
+        number: u16,
+        bind: impl FnOnce(IpAddr) -> std::io::Result<S> + Send + 'static,
+    ) -> anyhow::Result<S> {
         let path = self.path(number);
         let address = self.address(number);
         // A socket stays in the namespace where it was created; the thread that entered it ends.
-        let binding = std::thread::spawn(move || -> anyhow::Result<TcpListener> {
+        let binding = std::thread::spawn(move || -> anyhow::Result<S> {
             let namespace = std::fs::File::open(&path)
                 .with_context(|| format!("{} does not exist", path.display()))?;
             setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET)
                 .context("cannot enter the network namespace")?;
-            Ok(TcpListener::bind((address, 0))?)
+            Ok(bind(address)?)
         });
         binding
             .join()
@@ -172,6 +192,14 @@ impl Drop for Namespaces {
 }
 
 impl NetworkLink {
+    pub(crate) fn namespace(&self) -> &Path {
+        &self.namespace
+    }
+
+    pub(crate) fn address(&self) -> IpAddr {
+        self.address
+    }
+
     /// Drops every packet until the guard is dropped.
     ///
     /// # Errors
@@ -195,7 +223,9 @@ impl NetworkLink {
 
 impl Drop for DisconnectGuard<'_> {
     fn drop(&mut self) {
-        let NetworkLink { interface, bridge } = self.0;
+        let NetworkLink {
+            interface, bridge, ..
+        } = self.0;
         // Fails when the whole network is gone.
         let _ = ip(&["link", "set", interface, "master", bridge]);
     }

@@ -82,11 +82,23 @@ pub enum Nemesis {
     Overload,
     /// Some or all agents are cut off from the masters until they are unreachable.
     PartitionAgents,
+    /// The leader reaches only one other master.
+    PartitionPartial,
+    /// Each master reaches only its two neighbours in a ring.
+    PartitionRing,
+    /// The masters reach only one of them, the hub.
+    PartitionStar,
+    /// Large packets between the leader and the other masters are lost.
+    LargePacketLoss,
+    /// No name server answers the masters.
+    SilentNameServers,
+    /// A master has used up its file descriptors.
+    DescriptorExhaustion,
 }
 
 impl Nemesis {
     /// All kinds of fault.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 44] = [
         Self::LeaderKill,
         Self::LeaderFreeze,
         Self::AnyKill,
@@ -125,6 +137,12 @@ impl Nemesis {
         Self::Upgrade,
         Self::Overload,
         Self::PartitionAgents,
+        Self::PartitionPartial,
+        Self::PartitionRing,
+        Self::PartitionStar,
+        Self::LargePacketLoss,
+        Self::SilentNameServers,
+        Self::DescriptorExhaustion,
     ];
 
     /// Its name in scenarios and reports.
@@ -169,6 +187,12 @@ impl Nemesis {
             Self::Upgrade => "upgrade",
             Self::Overload => "overload",
             Self::PartitionAgents => "partition-agents",
+            Self::PartitionPartial => "partition-partial",
+            Self::PartitionRing => "partition-ring",
+            Self::PartitionStar => "partition-star",
+            Self::LargePacketLoss => "large-packet-loss",
+            Self::SilentNameServers => "silent-name-servers",
+            Self::DescriptorExhaustion => "descriptor-exhaustion",
         }
     }
 
@@ -206,20 +230,76 @@ impl Nemesis {
     /// Whether it needs masters in their own network namespaces.
     #[must_use]
     pub fn needs_namespaces(self) -> bool {
-        matches!(self, Self::CablePull | Self::PacketLoss)
+        matches!(
+            self,
+            Self::CablePull | Self::PacketLoss | Self::LargePacketLoss | Self::SilentNameServers
+        )
     }
 
     /// Whether it acts on the links between masters.
     #[must_use]
     pub fn needs_link_proxies(self) -> bool {
+        self.cuts_links() || matches!(self, Self::ConnectionDrop | Self::Delay)
+    }
+
+    /// Whether it loses all messages from some masters to others.
+    #[must_use]
+    pub fn cuts_links(self) -> bool {
         matches!(
             self,
             Self::PartitionAsymmetric
                 | Self::PartitionLeader
                 | Self::PartitionBridge
-                | Self::ConnectionDrop
-                | Self::Delay
+                | Self::PartitionPartial
+                | Self::PartitionRing
+                | Self::PartitionStar
                 | Self::HalfOpen
         )
+    }
+
+    /// Whether it is a condition of machines or links that is switched on and off, so that the commands of a cluster
+    /// file can inject it.
+    #[must_use]
+    pub fn is_switchable(self) -> bool {
+        self.needs_link_proxies()
+            || self.needs_namespaces()
+            || self.needs_faulty_disks()
+            || matches!(
+                self,
+                Self::DescriptorExhaustion | Self::ClockJump | Self::CpuStarvation
+            )
+    }
+
+    /// Whether a master may be unable to start under it, so that it must not hit one that is starting.
+    #[must_use]
+    pub fn hinders_start(self) -> bool {
+        self.needs_faulty_disks()
+            || matches!(self, Self::DescriptorExhaustion | Self::SilentNameServers)
+    }
+
+    /// Whether it can be in force together with others. The rest need a whole cluster, or act all the time.
+    #[must_use]
+    pub fn can_overlap(self) -> bool {
+        self.cuts_links()
+            || matches!(
+                self,
+                Self::LeaderKill
+                    | Self::AnyKill
+                    | Self::AgentKill
+                    | Self::LeaderFreeze
+                    | Self::CablePull
+                    | Self::LargePacketLoss
+                    | Self::SilentNameServers
+                    | Self::DescriptorExhaustion
+                    | Self::DiskFull
+                    | Self::DiskStall
+            )
+    }
+
+    /// Whether it can be in force together with `other`. The effects of two partitions could not be distinguished.
+    #[must_use]
+    pub fn can_overlap_with(self, other: Self) -> bool {
+        let are_alike = self == other || (self.cuts_links() && other.cuts_links());
+        self.can_overlap() && other.can_overlap() && !are_alike
     }
 }

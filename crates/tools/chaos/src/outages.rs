@@ -1,9 +1,10 @@
-//! Write outages: the longest time without an acknowledged write that each fault caused.
+//! Write outages: the longest time without an acknowledged write that each fault caused, while writes were promised.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::{History, OperationOutcome, RegisterCall};
-use crate::report::InjectedFault;
+use crate::history::History;
 use crate::scenario::Nemesis;
 
 /// The longest time without an acknowledged write that one fault caused.
@@ -11,82 +12,51 @@ use crate::scenario::Nemesis;
 pub struct Outage {
     /// The kind of fault.
     pub nemesis: Nemesis,
-    /// Since when a majority was available, in microseconds: from the start of the fault if it leaves one,
+    /// Since when a sound majority was available, in microseconds: from the start of the fault if it leaves one,
     /// otherwise from its end.
     pub since_us: u64,
+    /// Start time of the outage.
+    #[serde(default)]
+    pub from_us: u64,
     /// Its duration, in milliseconds.
     pub ms: u64,
 }
 
-/// Whether a majority of connected masters is left during the fault.
-fn leaves_majority(nemesis: Nemesis) -> bool {
-    matches!(
-        nemesis,
-        Nemesis::LeaderKill
-            | Nemesis::LeaderFreeze
-            | Nemesis::AnyKill
-            | Nemesis::AgentKill
-            | Nemesis::RestartLoop
-            | Nemesis::LeaderTransfer
-            | Nemesis::PartitionAsymmetric
-            | Nemesis::PartitionLeader
-            | Nemesis::PartitionBridge
-            | Nemesis::PartitionAgents
-            | Nemesis::HalfOpen
-            | Nemesis::SlowReader
-            | Nemesis::SnapshotSave
-            | Nemesis::MembershipChurn
-            | Nemesis::DeletedDataDir
-            | Nemesis::BitFlip
-            | Nemesis::DiskFull
-            | Nemesis::DiskStall
-            | Nemesis::DiskError
-            | Nemesis::Upgrade
-    )
-}
-
-/// The outage of each fault that took effect. Writes were made until `end_us`.
+/// The outage of each fault. Writes were made until `end_us`.
 #[must_use]
-pub fn per_fault(faults: &[InjectedFault], history: &History, end_us: u64) -> Vec<Outage> {
-    let written = history.operations.iter().filter(|operation| {
-        matches!(operation.call, RegisterCall::Write(_))
-            && operation.outcome == OperationOutcome::Written
-    });
-    let mut write_times: Vec<u64> = written.map(|operation| operation.to_us).collect();
+pub fn per_fault(history: &History, end_us: u64) -> Vec<Outage> {
+    let mut write_times: Vec<u64> = history.acknowledged_writes().map(|it| it.to_us).collect();
     write_times.sort_unstable();
-    // Later outages may be caused by the next fault.
-    let next_starts = faults.iter().skip(1).map(|fault| fault.from_us);
-    let faults_with_next_start = faults.iter().zip(next_starts.chain([end_us]));
-    let faults_with_next_start = faults_with_next_start.filter(|(fault, _)| fault.had_effect());
-    let outages = faults_with_next_start.map(|(fault, next_us)| {
-        let since_us = if leaves_majority(fault.nemesis) {
-            fault.from_us
-        } else {
-            fault.to_us
-        };
-        Outage {
-            nemesis: fault.nemesis,
-            since_us,
-            ms: longest_gap(&write_times, since_us, fault.to_us, next_us) / 1000,
+    let mut by_step: BTreeMap<usize, Outage> = BTreeMap::new();
+    for (n, phase) in history.phases.iter().enumerate() {
+        if phase.promised_since_us != Some(phase.at_us) {
+            continue;
         }
-    });
-    outages.collect()
+        let mut later = history.phases[n + 1..].iter();
+        let next = later.find(|it| it.promised_since_us != phase.promised_since_us);
+        let until_us = next.map_or(end_us, |next| next.at_us);
+        let (duration_us, from_us) = longest_gap(&write_times, phase.at_us, until_us);
+        let outage = Outage {
+            nemesis: phase.nemesis,
+            since_us: phase.at_us,
+            from_us,
+            ms: duration_us / 1000,
+        };
+        if by_step.get(&phase.step).is_none_or(|it| it.ms < outage.ms) {
+            by_step.insert(phase.step, outage);
+        }
+    }
+    by_step.into_values().collect()
 }
 
-/// The longest gap without a write that starts between `earliest_start` and `latest_start`. Time after `cutoff` does
-/// not count.
-///
-/// With writes at 10 and 50, `earliest_start` 0, `latest_start` 20 and `cutoff` 40, the gaps are 0 to 10 and
-/// 10 to 40, so the result is 30.
-fn longest_gap(write_times: &[u64], earliest_start: u64, latest_start: u64, cutoff: u64) -> u64 {
-    let first = write_times.partition_point(|at| *at < earliest_start);
-    let mut gap_start = earliest_start;
-    let mut longest = 0;
-    for gap_end in write_times[first..].iter().copied().chain([cutoff]) {
-        if gap_start > latest_start || gap_start >= cutoff {
-            break;
-        }
-        longest = longest.max(gap_end.min(cutoff) - gap_start);
+/// The duration and the start of the longest gap between sorted `write_times`, from `start` until `end`.
+fn longest_gap(write_times: &[u64], start: u64, end: u64) -> (u64, u64) {
+    let first = write_times.partition_point(|at| *at < start);
+    let within = write_times[first..].iter().take_while(|at| **at < end);
+    let mut gap_start = start;
+    let mut longest = (0, start);
+    for gap_end in within.copied().chain([end]) {
+        longest = longest.max((gap_end.saturating_sub(gap_start), gap_start));
         gap_start = gap_end;
     }
     longest
@@ -109,54 +79,41 @@ pub fn summarize<'a>(outages: impl Iterator<Item = &'a Outage>) -> Option<String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::fixtures::write;
-
-    fn injected_fault(nemesis: Nemesis, from_ms: u64, to_ms: u64) -> InjectedFault {
-        InjectedFault {
-            step: 0,
-            nemesis,
-            from_us: from_ms * 1000,
-            to_us: to_ms * 1000,
-            targets: Vec::new(),
-            confirmed: 1,
-            evidence: String::new(),
-        }
-    }
+    use crate::invariants::fixtures::{phase, write};
 
     #[test]
-    fn outages_count_from_when_a_majority_could_answer() {
+    fn outages_count_only_while_writes_are_promised() {
         let times = [900, 1_100, 3_100, 3_200, 6_500, 20_000];
-        let history = History {
-            operations: times.map(|ms| write(0, ms * 1000, ms)).to_vec(),
-            ..History::default()
+        let outages = |phases: &[(usize, u64, Option<u64>)], end_ms: u64| {
+            let phases = phases.iter();
+            let history = History {
+                operations: times.map(|ms| write(0, ms * 1000, ms)).to_vec(),
+                phases: phases.map(|it| phase(it.0, it.1, it.2)).collect(),
+                ..History::default()
+            };
+            per_fault(&history, end_ms * 1000)
         };
-        let of = |nemesis, from_ms, to_ms, end_ms: u64| {
-            per_fault(
-                &[injected_fault(nemesis, from_ms, to_ms)],
-                &history,
-                end_ms * 1000,
-            )[0]
-            .ms
+        let spans = |outages: &[Outage]| -> Vec<(u64, u64)> {
+            let outages = outages.iter();
+            outages.map(|it| (it.from_us / 1000, it.ms)).collect()
         };
-        assert_eq!(of(Nemesis::LeaderKill, 1_000, 3_000, 30_000), 2_000);
-        assert_eq!(of(Nemesis::MajorityKill, 1_000, 3_000, 30_000), 100);
-        assert_eq!(of(Nemesis::MajorityKill, 1_000, 7_000, 30_000), 13_000);
-        assert_eq!(
-            of(Nemesis::MajorityKill, 1_000, 7_000, 9_000),
-            2_000,
-            "so far"
-        );
-        let two = [
-            injected_fault(Nemesis::MajorityKill, 1_000, 7_000),
-            injected_fault(Nemesis::LeaderKill, 8_000, 9_000),
+        let with_majority = [(0, 1_000, Some(1_000)), (0, 3_000, Some(1_000))];
+        assert_eq!(spans(&outages(&with_majority, 4_000)), [(1_100, 2_000)]);
+        let without = [(0, 1_000, None), (0, 7_000, Some(7_000))];
+        assert_eq!(spans(&outages(&without, 30_000)), [(7_000, 13_000)]);
+        assert_eq!(spans(&outages(&without, 9_000)), [(7_000, 2_000)]);
+        // The second fault takes the majority away for a while.
+        let overlapping = [
+            (0, 7_000, Some(7_000)),
+            (1, 8_000, None),
+            (1, 15_000, Some(15_000)),
+            (0, 16_000, Some(15_000)),
         ];
-        let both = per_fault(&two, &history, 30_000_000);
-        let ms: Vec<u64> = both.iter().map(|outage| outage.ms).collect();
-        assert_eq!(ms, [1_000, 12_000], "the second one took over");
-        let summary = summarize(both.iter()).expect("two");
+        let both = outages(&overlapping, 21_000);
+        assert_eq!(spans(&both), [(7_000, 1_000), (15_000, 5_000)]);
         assert_eq!(
-            summary,
-            "median 1000 ms, 90 % up to 1000 ms, longest 12000 ms"
+            summarize(both.iter()).expect("two"),
+            "median 1000 ms, 90 % up to 1000 ms, longest 5000 ms"
         );
         assert_eq!(summarize([].iter()), None);
     }

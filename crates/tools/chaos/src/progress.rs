@@ -23,44 +23,41 @@ pub struct ProgressDisplay {
     response_counts: Vec<u64>,
     /// Total number of responses at the end of the last interval.
     total_responses: u64,
-    /// The current fault.
-    current_fault: String,
+    /// Time from the start of the run until the recorder's clock started, which it does again in each epoch.
+    offset_us: u64,
 }
 
 impl ProgressDisplay {
     /// A display on standard output.
     #[must_use]
-    pub fn new(record: Arc<Recorder>) -> Self {
+    pub fn new(record: Arc<Recorder>, offset_us: u64) -> Self {
         Self {
             record,
             is_silent: regency_runtime::simulated(),
             is_terminal: !regency_runtime::simulated() && std::io::stdout().is_terminal(),
             response_counts: Vec::new(),
             total_responses: 0,
-            current_fault: "none".to_owned(),
+            offset_us,
         }
     }
 
     /// Prints a line with the time, above the status line.
     pub fn print_line(&mut self, text: &str) {
+        self.print_line_at(self.record.now_us(), text);
+    }
+
+    fn print_line_at(&mut self, at_us: u64, text: &str) {
         if self.is_silent {
             return;
         }
-        let seconds = self.record.now_us() as f64 / 1e6;
+        let seconds = (self.offset_us + at_us) as f64 / 1e6;
         let clear = if self.is_terminal { CLEAR_LINE } else { "" };
         write(&format!("{clear}{seconds:8.3} {text}\n"));
         self.draw_status_line();
     }
 
-    /// Shows the start of a fault.
-    pub fn fault_started(&mut self, text: &str) {
-        self.current_fault = text.to_owned();
-        self.draw_status_line();
-    }
-
     /// Prints the effect of a fault that has ended.
     pub fn fault_ended(&mut self, fault: &InjectedFault) {
-        self.current_fault = "none".to_owned();
         let ms = (fault.to_us - fault.from_us) / 1000;
         let warning = if fault.had_effect() {
             ""
@@ -68,7 +65,8 @@ impl ProgressDisplay {
             " HAD NO EFFECT"
         };
         let name = fault.nemesis.name();
-        self.print_line(&format!("{name}{warning}: {} ({ms} ms)", fault.evidence));
+        let text = format!("{name}{warning}: {} ({ms} ms)", fault.evidence);
+        self.print_line_at(fault.to_us, &text);
     }
 
     /// Ends an interval, and redraws the status line.
@@ -95,6 +93,20 @@ impl ProgressDisplay {
                 |(id, term)| format!("master {id} leads term {term}"),
             )
         };
+        let faults = {
+            let history = self.record.history();
+            let in_force = history
+                .phases
+                .last()
+                .into_iter()
+                .flat_map(|it| &it.in_force);
+            let names: Vec<&str> = in_force.map(|kind| kind.name()).collect();
+            if names.is_empty() {
+                "none".to_owned()
+            } else {
+                names.join(", ")
+            }
+        };
         let maximum = self
             .response_counts
             .iter()
@@ -109,8 +121,8 @@ impl ProgressDisplay {
             .collect();
         let n_failed = self.record.unanswered.load(Relaxed);
         write(&format!(
-            "{CLEAR_LINE}{leader} | {bars} | {} responses, {n_failed} failed | fault: {}",
-            self.total_responses, self.current_fault
+            "{CLEAR_LINE}{leader} | {bars} | {} responses, {n_failed} failed | fault: {faults}",
+            self.total_responses
         ));
     }
 

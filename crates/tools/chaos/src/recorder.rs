@@ -12,9 +12,9 @@ use regency_client::Http;
 
 use crate::driver::{Kind, Member, ProcessExit};
 use crate::finding::Finding;
-use crate::history::{
-    FrameworkEvent, FrameworkEventKind, History, Operation, OperationOutcome, RegisterCall,
-};
+use crate::history::{FrameworkEvent, FrameworkEventKind, History, Operation, OperationOutcome};
+use crate::majority::Voters;
+use crate::shell::CommandFailure;
 
 /// Collects the observations of all clients and faults of a run.
 #[derive(Debug)]
@@ -104,6 +104,14 @@ impl Recorder {
         self.lock_masters().clone()
     }
 
+    pub(crate) fn voters(&self) -> Voters {
+        let masters = self.lock_masters();
+        Voters {
+            ids: masters.keys().copied().collect(),
+            has_old_master: masters.values().any(|master| master.old),
+        }
+    }
+
     /// The HTTP addresses of the known masters.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
@@ -176,28 +184,32 @@ impl Recorder {
 
     /// Whether a write that started after this time succeeded.
     pub(crate) fn has_written_since(&self, since_us: u64) -> bool {
-        self.history().operations.iter().rev().any(|operation| {
-            matches!(operation.call, RegisterCall::Write(_))
-                && operation.outcome == OperationOutcome::Written
-                && operation.from_us > since_us
-        })
+        let history = self.history();
+        let mut writes = history.acknowledged_writes().rev();
+        writes.any(|write| write.from_us > since_us)
     }
 
     /// Records unexpected exits.
     pub fn add_crashes(&self, exits: &[ProcessExit]) {
-        let exits = exits.iter().map(ProcessExit::to_string);
-        self.history().crashes.extend(exits);
+        for exit in exits.iter().map(ProcessExit::to_string) {
+            self.note_time(&exit);
+            self.history().crashes.push(exit);
+        }
     }
 
-    /// Records the error in the history if it is a [`Finding`], and otherwise appends it to `harness_errors`.
-    pub(crate) fn add_finding_or_harness_error(
-        &self,
-        error: &anyhow::Error,
-        harness_errors: &mut Vec<String>,
-    ) {
+    fn note_time(&self, message: &str) {
+        let mut history = self.history();
+        let entry = history.noticed_at_us.entry(message.to_owned());
+        entry.or_insert(self.now_us());
+    }
+
+    /// Records a [`Finding`] or a [`CommandFailure`] in the history, and appends other errors to `harness_errors`.
+    pub(crate) fn add_error(&self, error: &anyhow::Error, harness_errors: &mut Vec<String>) {
         let message = format!("{error:#}");
         if error.is::<Finding>() {
             self.add_finding(message);
+        } else if error.is::<CommandFailure>() {
+            self.history().failed_commands.push(message);
         } else {
             harness_errors.push(message);
         }
@@ -205,6 +217,7 @@ impl Recorder {
 
     /// Records a finding without ending the run.
     pub fn add_finding(&self, message: String) {
+        self.note_time(&message);
         self.history().findings.push(message);
     }
 
@@ -233,10 +246,10 @@ mod tests {
             .context("a fault")
             .expect_err("one");
         let mut harness_errors = Vec::new();
-        record.add_finding_or_harness_error(&finding, &mut harness_errors);
+        record.add_error(&finding, &mut harness_errors);
         assert!(harness_errors.is_empty());
         let trouble = anyhow::anyhow!("no port").context("step 4");
-        record.add_finding_or_harness_error(&trouble, &mut harness_errors);
+        record.add_error(&trouble, &mut harness_errors);
         assert_eq!(harness_errors, ["step 4: no port"]);
         let findings = &record.history().findings;
         assert_eq!(*findings, ["a fault: step 3: it runs on"]);

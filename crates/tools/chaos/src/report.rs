@@ -23,7 +23,7 @@ pub enum RunResult {
     Passed,
     /// An invariant was violated.
     Failed,
-    /// Inconclusive: a required fault did not take effect, or an invariant was not tested.
+    /// Inconclusive: a required fault did not take effect, an invariant was not tested, or a user's command failed.
     #[serde(rename = "void")]
     Inconclusive,
     /// Harness error without a violated invariant: the run says nothing about the cluster.
@@ -243,11 +243,7 @@ pub fn buckets(history: &History, ran_ms: u64) -> Vec<TimeBucket> {
 /// The longest write outage between the first write and `end_us`, and its start; in milliseconds.
 #[must_use]
 pub fn longest_outage(history: &History, end_us: u64) -> (u64, u64) {
-    let written = history.operations.iter().filter(|operation| {
-        matches!(operation.call, RegisterCall::Write(_))
-            && operation.outcome == OperationOutcome::Written
-    });
-    let mut times: Vec<u64> = written.map(|operation| operation.to_us).collect();
+    let mut times: Vec<u64> = history.acknowledged_writes().map(|it| it.to_us).collect();
     let has_no_write = times.is_empty();
     times.push(end_us);
     times.sort_unstable();

@@ -69,6 +69,7 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("services", include_str!("../scenarios/services.toml")),
     ("jobs", include_str!("../scenarios/jobs.toml")),
     ("stateful", include_str!("../scenarios/stateful.toml")),
+    ("overlapping", include_str!("../scenarios/overlapping.toml")),
     ("mixed", include_str!("../scenarios/mixed.toml")),
     ("everything", include_str!("../scenarios/everything.toml")),
 ];
@@ -93,10 +94,16 @@ pub struct Scenario {
     /// Minimum and maximum pause between two faults.
     #[serde(default = "default_between")]
     pub between: DurationRange,
+    /// Maximum number of faults in force at the same time.
+    #[serde(
+        default = "default_overlap",
+        skip_serializing_if = "is_default_overlap"
+    )]
+    pub overlap: usize,
     /// Time limit for the recovery after the last fault.
     #[serde(default = "default_heal_within", with = "duration_text")]
     pub heal_within: Duration,
-    /// Longest allowed write outage after each fault, and during a fault that leaves a majority.
+    /// Longest allowed write outage after each fault, and during a fault that leaves a sound majority.
     #[serde(default = "default_write_within", with = "duration_text")]
     pub write_within: Duration,
     /// Memory limit of each master, in MiB.
@@ -241,6 +248,15 @@ fn default_agents() -> u16 {
     2
 }
 
+fn default_overlap() -> usize {
+    1
+}
+
+/// Earlier releases refuse unknown fields, and can replay a report without this one.
+fn is_default_overlap(overlap: &usize) -> bool {
+    *overlap == default_overlap()
+}
+
 fn default_weight() -> u32 {
     1
 }
@@ -298,8 +314,21 @@ impl Scenario {
             scenario.workload.keys > 0,
             "'workload.keys' must be at least 1"
         );
-        let is_listed = |kind: &Nemesis| scenario.nemesis.iter().any(|fault| fault.kind == *kind);
-        if let Some(kind) = scenario.demanded().iter().find(|kind| !is_listed(kind)) {
+        anyhow::ensure!(
+            scenario.overlap > 0,
+            "'overlap' is 0; it must be at least 1"
+        );
+        let kinds = || scenario.nemesis.iter().map(|fault| fault.kind);
+        anyhow::ensure!(
+            scenario.overlap == 1 || kinds().any(|a| kinds().any(|b| a.can_overlap_with(b))),
+            "'overlap' is {}, but no two faults in 'nemesis' can overlap",
+            scenario.overlap
+        );
+        if let Some(kind) = scenario
+            .demanded()
+            .iter()
+            .find(|kind| !scenario.has(**kind))
+        {
             anyhow::bail!("'demand' names {}, which is not in 'nemesis'", kind.name());
         }
         if scenario.partitions_agents() {
@@ -308,13 +337,15 @@ impl Scenario {
                 "partition-agents needs 'workload.tasks = false' and 'workload.apps = 0', whose invariants allow no \
                  unreachable agent; use 'workload.stateful'"
             );
-            anyhow::ensure!(
-                !scenario.needs_namespaces(),
-                "'nemesis' has partition-agents beside cable-pull or packet-loss; use two scenarios"
-            );
+            if let Some(kind) = kinds().find(|kind| kind.needs_namespaces()) {
+                anyhow::bail!(
+                    "'nemesis' has partition-agents beside {}; use two scenarios",
+                    kind.name()
+                );
+            }
         }
         anyhow::ensure!(
-            !(scenario.workload.stateful && is_listed(&Nemesis::AgentGone)),
+            !(scenario.workload.stateful && scenario.has(Nemesis::AgentGone)),
             "agent-gone deletes the volumes that 'workload.stateful' checks; remove one of them"
         );
         Ok(scenario)
@@ -373,12 +404,16 @@ impl Scenario {
             .any(|fault| fault.kind.needs_namespaces())
     }
 
+    /// Whether it has this kind of fault.
+    #[must_use]
+    pub fn has(&self, kind: Nemesis) -> bool {
+        self.nemesis.iter().any(|fault| fault.kind == kind)
+    }
+
     /// Whether agents need proxies to the masters.
     #[must_use]
     pub fn partitions_agents(&self) -> bool {
-        self.nemesis
-            .iter()
-            .any(|fault| fault.kind == Nemesis::PartitionAgents)
+        self.has(Nemesis::PartitionAgents)
     }
 
     /// Whether masters need proxies between them.
@@ -431,11 +466,12 @@ mod tests {
     }
 
     #[test]
-    fn the_everything_scenario_demands_all_faults_that_can_be_combined() {
-        let everything = Scenario::find("everything").expect("a scenario");
-        let mut all = Nemesis::ALL.to_vec();
-        all.retain(|nemesis| !matches!(nemesis, Nemesis::Upgrade | Nemesis::PartitionAgents));
-        assert_eq!(everything.demanded(), all);
+    fn two_scenarios_demand_all_faults_that_can_be_combined() {
+        let demanded = ["everything", "overlapping"]
+            .map(|name| Scenario::find(name).expect("a scenario").demanded());
+        let mut others = Nemesis::ALL.to_vec();
+        others.retain(|nemesis| !demanded.concat().contains(nemesis));
+        assert_eq!(others, [Nemesis::Upgrade, Nemesis::PartitionAgents]);
     }
 
     #[test]
@@ -450,6 +486,8 @@ mod tests {
         assert!(wrong(&text).contains("minimum 3s exceeds maximum 1s"));
         let text = format!("{head}{fault}often = 3");
         assert!(wrong(&text).contains("often"));
+        assert!(wrong(&format!("{head}overlap = 0\n{fault}")).contains("'overlap' is 0"));
+        assert!(wrong(&format!("{head}overlap = 2\n{fault}")).contains("no two faults"));
         let partition = fault.replace("any-kill", "partition-agents");
         assert!(wrong(&format!("{head}{partition}")).contains("'workload.tasks = false'"));
         for kind in ["cable-pull", "agent-gone"] {

@@ -9,10 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::scenario::{DurationRange, FaultSpec, Nemesis, Scenario};
 
+/// The probability that a fault overlaps those before it, where it can.
+const OVERLAP_PROBABILITY: f64 = 0.75;
+
 /// One scheduled fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Start time in milliseconds since the start of the run. A fault waits for the end of the previous one.
+    /// Start time in milliseconds since the start of the run. A fault waits for the previous one.
     pub at_ms: u64,
     /// The kind of fault.
     pub nemesis: Nemesis,
@@ -21,6 +24,9 @@ pub struct Step {
     /// A random number for its other choices, such as the victim.
     #[serde(rename = "pick")]
     pub random_bits: u64,
+    /// Whether the previous fault, after its own duration, stays in force until this one has ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overlaps: bool,
 }
 
 /// Draws all steps of a run from the seed.
@@ -39,7 +45,9 @@ pub fn random_schedule(scenario: &Scenario, seed: u64, run_for: Duration) -> Vec
     let mut first_round = required.into_iter().chain(optional);
     let total_weight: u32 = scenario.nemesis.iter().map(|fault| fault.weight).sum();
     let mut steps = Vec::new();
-    let mut at = scenario.first_after;
+    let mut previous_end = Duration::ZERO;
+    let mut pause = scenario.first_after;
+    let mut in_force: Vec<Nemesis> = Vec::new();
     loop {
         let fault = match first_round.next() {
             Some(fault) => fault,
@@ -47,6 +55,17 @@ pub fn random_schedule(scenario: &Scenario, seed: u64, run_for: Duration) -> Vec
         };
         let lasts = random_duration(fault.lasts, &mut rng);
         let random_bits = rng.random();
+        let can_overlap = (1..scenario.overlap).contains(&in_force.len())
+            && in_force
+                .iter()
+                .all(|kind| kind.can_overlap_with(fault.kind));
+        let overlaps = can_overlap && rng.random_bool(OVERLAP_PROBABILITY);
+        let mut at = previous_end;
+        if !overlaps {
+            at += pause;
+            in_force.clear();
+        }
+        in_force.push(fault.kind);
         if at + lasts > run_for {
             return steps;
         }
@@ -55,9 +74,11 @@ pub fn random_schedule(scenario: &Scenario, seed: u64, run_for: Duration) -> Vec
             nemesis: fault.kind,
             lasts_ms: ms(lasts),
             random_bits,
+            overlaps,
         });
+        previous_end = at + lasts;
         // Never 0, so that the loop ends.
-        at += lasts + random_duration(scenario.between, &mut rng) + Duration::from_millis(1);
+        pause = random_duration(scenario.between, &mut rng) + Duration::from_millis(1);
     }
 }
 
@@ -96,6 +117,20 @@ mod tests {
             random_schedule(&mixed, 1, minutes),
             random_schedule(&mixed, 2, minutes)
         );
+    }
+
+    #[test]
+    fn faults_overlap_only_as_far_as_the_scenario_allows() {
+        for scenario in Scenario::embedded().expect("scenarios") {
+            let steps = random_schedule(&scenario, 7, Duration::from_secs(600));
+            let groups: Vec<&[Step]> = steps.chunk_by(|_, next| next.overlaps).collect();
+            let largest = groups.iter().map(|group| group.len()).max();
+            assert_eq!(largest, Some(scenario.overlap), "{}", scenario.name);
+            for group in groups {
+                let partitions = group.iter().filter(|step| step.nemesis.cuts_links());
+                assert!(partitions.count() <= 1, "{group:?}");
+            }
+        }
     }
 
     #[test]

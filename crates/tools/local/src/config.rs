@@ -54,6 +54,8 @@ pub struct Config {
     pub raft_proxies: Vec<u16>,
     /// Ports of proxies through which agents reach the masters, spare ones included; empty without proxies.
     pub agent_proxies: Vec<u16>,
+    /// Host names of the masters in `--peers`, in the order of their ids; empty to use their addresses.
+    pub master_names: Vec<String>,
     /// Network namespaces of the masters.
     pub netns: Netns,
     /// The address on which agents listen. Masters in namespaces cannot connect to the default, which is on loopback.
@@ -85,6 +87,7 @@ impl Config {
             discovery_flags: Vec::new(),
             raft_proxies: Vec::new(),
             agent_proxies: Vec::new(),
+            master_names: Vec::new(),
             netns: Netns::default(),
             agent_ip: HOST.to_owned(),
             spare_masters: 0,

@@ -78,9 +78,10 @@ impl Layout<'_> {
         let peers: Vec<String> = (1..=self.config.masters)
             .map(|id| {
                 let proxy = self.config.raft_proxies.get(usize::from(id) - 1).copied();
+                let name = self.config.master_names.get(usize::from(id) - 1);
                 format!(
                     "{id}={}:{}:{}:{}",
-                    self.config.netns.host(id),
+                    name.map_or(self.config.netns.host(id), String::as_str),
                     proxy.unwrap_or_else(|| self.ports.master_raft(id)),
                     self.ports.master_http(id),
                     self.advertised_agent_port(id)

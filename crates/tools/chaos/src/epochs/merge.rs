@@ -18,11 +18,14 @@ pub(super) fn add_injected_fault(merged: &mut Report, mut fault: InjectedFault, 
 }
 
 /// Merges the report of a later epoch, which began at step `first_step` and time `at_us` of the whole run.
-pub(super) fn append_report(merged: &mut Report, later: Report, first_step: usize, at_us: u64) {
+pub(super) fn append_report(merged: &mut Report, mut later: Report, first_step: usize, at_us: u64) {
     for mut fault in later.strikes {
         fault.step += first_step;
         (fault.from_us, fault.to_us) = (fault.from_us + at_us, fault.to_us + at_us);
         merged.strikes.push(fault);
+    }
+    for phase in &mut later.history.phases {
+        phase.step += first_step;
     }
     for (nemesis, FaultCoverage { tried, struck, .. }) in later.coverage {
         let coverage = merged.coverage.entry(nemesis).or_default();
@@ -30,7 +33,7 @@ pub(super) fn append_report(merged: &mut Report, later: Report, first_step: usiz
         coverage.struck += struck;
     }
     for (verdict, later) in merged.verdicts.iter_mut().zip(later.verdicts) {
-        add_verdict(verdict, later);
+        add_verdict(verdict, later, at_us);
     }
     merged.kills += later.kills;
     merged.ran_ms = at_us / 1000 + later.ran_ms;
@@ -46,10 +49,14 @@ pub(super) fn append_report(merged: &mut Report, later: Report, first_step: usiz
     (merged.result, merged.reasons) = (later.result, later.reasons);
 }
 
-fn add_verdict(verdict: &mut Verdict, later: Verdict) {
+fn add_verdict(verdict: &mut Verdict, mut later: Verdict, at_us: u64) {
     verdict.checked += later.checked;
     verdict.n_violations += later.n_violations;
     verdict.violations.extend(later.violations);
+    for event in later.histories.iter_mut().flatten() {
+        event.at_us += at_us;
+    }
+    verdict.histories.extend(later.histories);
     verdict.undecided = verdict.undecided.take().or(later.undecided);
 }
 
@@ -82,6 +89,19 @@ fn shift_times(later: &mut History, at_us: u64) {
     }
     for outage in &mut later.outages {
         outage.since_us += at_us;
+        outage.from_us += at_us;
+    }
+    for phase in &mut later.phases {
+        phase.at_us += at_us;
+        phase.promised_since_us = phase.promised_since_us.map(|since| since + at_us);
+    }
+    let corruptions = later.corruptions.iter_mut().map(|it| &mut it.at_us);
+    let overloads = later.overloads.iter_mut().map(|it| &mut it.at_us);
+    for time_us in corruptions
+        .chain(overloads)
+        .chain(later.noticed_at_us.values_mut())
+    {
+        *time_us += at_us;
     }
 }
 
@@ -89,6 +109,8 @@ fn shift_times(later: &mut History, at_us: u64) {
 fn add_history(history: &mut History, mut later: History, at_us: u64) {
     shift_times(&mut later, at_us);
     history.outages.append(&mut later.outages);
+    history.phases.append(&mut later.phases);
+    history.noticed_at_us.append(&mut later.noticed_at_us);
     history.findings.append(&mut later.findings);
     history.overloads.append(&mut later.overloads);
     history.operations.append(&mut later.operations);

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use regency_client::Http;
 
 use self::merge::{add_injected_fault, append_report};
 use crate::driver::{Driver, Kind};
@@ -50,7 +49,7 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
         let mut next = epoch.plan;
         // `kills` is the number of kills of masters that ends the whole run. This epoch gets the remainder.
         next.kills = plan.kills.map(|kills| kills.saturating_sub(merged.kills));
-        let report = run::run(&next, driver).await;
+        let report = run::run_epoch(&next, driver, epoch_start_us).await;
         append_report(&mut merged, report, epoch.first_step, epoch_start_us);
     }
     finish_report(merged, plan, harness_errors)
@@ -147,13 +146,12 @@ async fn restore<D: Driver>(
     let masters = driver.members().into_iter();
     let masters = masters.filter(|endpoint| endpoint.member.kind == Kind::Master);
     let record = Recorder::new(masters.map(|endpoint| (endpoint.member.id, endpoint.http)));
-    let mut injector = FaultInjector {
+    let mut injector = FaultInjector::new(
         driver,
-        record: Arc::new(record),
-        http: Http::default(),
-        program: plan.program.clone(),
-        scratch: plan.scratch.clone(),
-    };
+        Arc::new(record),
+        plan.program.clone(),
+        plan.scratch.clone(),
+    );
     let step = epoch.first_step - 1;
     injector.inject(step, &plan.schedule[step]).await
 }
@@ -184,6 +182,7 @@ mod tests {
             nemesis: *nemesis,
             lasts_ms: 0,
             random_bits: 0,
+            overlaps: false,
         });
         RunPlan {
             scenario: Scenario::find("leader-kill").expect("a scenario"),

@@ -37,8 +37,9 @@ impl<D: Driver> FaultInjector<'_, D> {
             .flat_map(|agent| [(agent.id, ANY_MASTER), (ANY_MASTER, agent.id)]);
         links.set_rules(directions.map(|direction| (direction, LinkRule::Lose)));
         let unreachable = self.wait_until_unreachable(&victims).await;
-        sleep(duration).await;
+        let held = self.hold(duration).await;
         links.set_rules([]);
+        held?;
         if !unreachable? {
             return Ok(FaultEffect::none("the agents were not marked unreachable"));
         }

@@ -36,18 +36,20 @@ impl<D: Driver> FaultInjector<'_, D> {
             return Ok(FaultEffect::none("no master besides the leader"));
         };
         let dir = self.driver.data_dir(victim).context("no data directory")?;
+        self.begin_absence(&[victim], "corruption");
         self.driver.kill(victim).await?;
         anyhow::ensure!(
             self.wait_for_state(victim, ProcessState::Gone).await?,
             "{victim} is still running"
         );
-        sleep(duration).await;
+        self.hold(duration).await?;
         let description = flip_bit(&dir, random_bits)?;
         self.record.count_restart(victim.id);
         self.driver.start(victim).await?;
         let reaction = self.wait_for_reaction(victim).await?;
         let evidence = format!("{description}: {reaction}");
         self.record.history().corruptions.push(Corruption {
+            at_us: self.record.now_us(),
             master: victim.id,
             description,
             reaction,

@@ -37,7 +37,9 @@ impl<D: Driver> FaultInjector<'_, D> {
     pub(super) async fn slow_readers(&mut self, duration: Duration) -> anyhow::Result<FaultEffect> {
         let n_closed_before = self.total_slow_streams_closed().await;
         let streams = self.connect_slow_readers().await;
+        let since_us = self.record.now_us();
         let framework_report = self.run_slow_framework(duration).await;
+        self.wait_for_write(since_us).await;
         let n_full_buffers = count_full_buffers(&streams).await;
         let n_closed = self
             .total_slow_streams_closed()

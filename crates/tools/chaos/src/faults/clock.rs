@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Context;
 use tokio::time::{Instant, sleep};
 
-use super::{FaultEffect, FaultInjector, with_leader_term};
-use crate::driver::{Driver, Kind, Member};
+use super::{FaultEffect, FaultInjector};
+use crate::driver::{Driver, Member};
 
 /// Size of a clock jump.
 const JUMP_SECS: i64 = 3600;
@@ -17,50 +17,32 @@ const TOLERANCE_MS: i64 = 60_000;
 const JUMPS_WITHIN: Duration = Duration::from_secs(10);
 
 impl<D: Driver> FaultInjector<'_, D> {
-    /// Moves the clock of the leader or of any master by an hour, ahead or back, and later restores it.
+    /// Moves the clock of a master by an hour, ahead or back, and later restores it.
     pub(super) async fn jump_clock(
         &mut self,
+        victim: Member,
         random_bits: u64,
         duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let jumps_ahead = random_bits & 0b01 == 0;
-        let targets_leader = random_bits & 0b10 == 0;
-        let remaining_bits = random_bits >> 2;
         let offset = if jumps_ahead { JUMP_SECS } else { -JUMP_SECS };
-        let Some(status) = self.wait_for_leader().await else {
-            return Ok(FaultEffect::none("no leader"));
-        };
-        let victim = if targets_leader {
-            Member::master(status.node_id)
-        } else {
-            let candidates = self.choose_members(Kind::Master, remaining_bits, 1);
-            *candidates.first().context("no master")?
-        };
         let file = self.driver.clock_file(victim);
         let file = file.with_context(|| format!("cannot change the clock of {victim}"))?;
         write_offset(&file, offset)?;
         let observed_ms = self.wait_for_clock_offset(victim, offset).await;
-        sleep(duration).await;
+        self.hold(duration).await?;
         write_offset(&file, 0)?;
         let restored_ms = self.wait_for_clock_offset(victim, 0).await;
         anyhow::ensure!(
             restored_ms.is_some(),
             "the clock of {victim} did not return"
         );
-        let effect = FaultEffect {
-            targets: vec![victim.to_string()],
-            n_observed_effects: u64::from(observed_ms.is_some()),
-            evidence: match observed_ms {
-                Some(ms) => {
-                    format!("the clock of {victim} was off by {ms} ms, and then correct again")
-                }
-                None => format!("the clock of {victim} did not jump"),
-            },
-        };
-        Ok(if victim.id == status.node_id {
-            with_leader_term(effect, &status)
-        } else {
-            effect
+        Ok(match observed_ms {
+            Some(ms) => FaultEffect::observed(
+                true,
+                format!("it was off by {ms} ms, and then correct again"),
+            ),
+            None => FaultEffect::none("it did not jump"),
         })
     }
 

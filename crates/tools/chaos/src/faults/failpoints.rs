@@ -31,6 +31,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         let victim = Member::master(status.node_id);
         let file = self.driver.failpoint_file(victim);
         let file = file.with_context(|| format!("{victim} has no failpoints"))?;
+        self.begin_absence(&[victim], "death");
         std::fs::write(&file, point).with_context(|| format!("cannot write {}", file.display()))?;
         let deadline = Instant::now() + REACHED_WITHIN;
         while file.exists() && Instant::now() < deadline {
@@ -45,7 +46,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         let is_gone = self.wait_for_state(victim, ProcessState::Gone).await?;
         // Its exit is expected, and no crash.
         self.take_expected_exit(victim)?;
-        sleep(downtime).await;
+        self.hold(downtime).await?;
         self.start_and_wait(victim).await?;
         let effect = FaultEffect {
             targets: vec![victim.to_string()],
@@ -61,12 +62,11 @@ impl<D: Driver> FaultInjector<'_, D> {
 
     /// Returns the expected exit of a member as text. Exits of other members are recorded as crashes.
     pub(super) fn take_expected_exit(&mut self, member: Member) -> anyhow::Result<String> {
-        let prefix = format!("{member} ");
-        let exits = self.driver.crashes()?;
-        let exits = exits.iter().map(ToString::to_string);
+        let exits = self.driver.crashes()?.into_iter();
         let (expected_exits, crashes): (Vec<_>, Vec<_>) =
-            exits.partition(|exit| exit.starts_with(&prefix));
-        self.record.history().crashes.extend(crashes);
+            exits.partition(|exit| exit.member == member);
+        self.record.add_crashes(&crashes);
+        let expected_exits: Vec<String> = expected_exits.iter().map(ToString::to_string).collect();
         Ok(expected_exits.join("; "))
     }
 }

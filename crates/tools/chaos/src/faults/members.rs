@@ -137,6 +137,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             return Ok(FaultEffect::none("no master"));
         };
         let dir = self.driver.data_dir(old).context("no data directory")?;
+        self.begin_absence(&[old], "loss");
         self.driver.kill(old).await?;
         let is_gone = self.wait_for_state(old, ProcessState::Gone).await?;
         let is_deleted = if is_gone {
@@ -144,7 +145,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         } else {
             false
         };
-        sleep(duration).await;
+        self.hold(duration).await?;
         let new = self.replace_master(old.id).await?;
         Ok(FaultEffect {
             targets: vec![old.to_string()],

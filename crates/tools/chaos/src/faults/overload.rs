@@ -84,6 +84,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             .iter()
             .filter(|(id, time)| after.get(*id) != Some(time));
         self.record.history().overloads.push(OverloadOutcome {
+            at_us: self.record.now_us(),
             n_agents: before.len() as u64,
             marked_unreachable: marked_unreachable.map(|(id, _)| id.clone()).collect(),
             reconnected_after_ms,

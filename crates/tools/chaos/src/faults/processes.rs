@@ -7,7 +7,7 @@ use anyhow::Context;
 use tokio::time::{Instant, sleep};
 
 use super::{FaultEffect, FaultInjector};
-use crate::driver::{Driver, Member, ProcessState};
+use crate::driver::{Driver, Member, MemberAction, ProcessState};
 use crate::finding::ensure_or_finding;
 use crate::process::sched_stats;
 
@@ -23,6 +23,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         members: &[Member],
         duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
+        self.begin_absence(members, "kill -9");
         let mut effect = FaultEffect::default();
         let mut observations = Vec::new();
         for member in members {
@@ -46,7 +47,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             effect.n_observed_effects = 0;
         }
         effect.evidence = observations.join(", ");
-        sleep(duration).await;
+        self.hold(duration).await?;
         for member in members {
             self.start_and_wait(*member).await?;
         }
@@ -59,17 +60,22 @@ impl<D: Driver> FaultInjector<'_, D> {
         member: Member,
         duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
+        self.begin_absence(&[member], "SIGSTOP");
         self.driver.freeze(member).await?;
-        let frozen = self.wait_for_state(member, ProcessState::Frozen).await?;
-        sleep(duration).await;
+        let frozen = self
+            .wait_for_effect(member, MemberAction::Freeze, ProcessState::Frozen)
+            .await?;
+        self.hold(duration).await?;
         self.driver.thaw(member).await?;
-        let runs = self.wait_for_state(member, ProcessState::Runs).await?;
+        let runs = self
+            .wait_for_effect(member, MemberAction::Thaw, ProcessState::Runs)
+            .await?;
         ensure_or_finding(runs, || format!("{member} did not resume after SIGCONT"))?;
         Ok(FaultEffect {
             targets: vec![member.to_string()],
             n_observed_effects: u64::from(frozen),
             evidence: if frozen {
-                format!("{member} was stopped for {} ms", duration.as_millis())
+                format!("{member} was stopped")
             } else {
                 format!("{member} was not stopped")
             },
@@ -82,12 +88,14 @@ impl<D: Driver> FaultInjector<'_, D> {
         members: &[Member],
         duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
+        self.begin_absence(members, "repeated kill -9");
+        let since_us = self.record.now_us();
         let until = Instant::now() + duration;
         let mut effect = FaultEffect {
             targets: members.iter().map(Member::to_string).collect(),
             ..FaultEffect::default()
         };
-        while Instant::now() < until {
+        while Instant::now() < until || self.awaits_write(since_us) {
             for member in members {
                 let was_running = self.driver.kill(*member).await?;
                 let gone = self.wait_for_state(*member, ProcessState::Gone).await?;
@@ -120,17 +128,14 @@ impl<D: Driver> FaultInjector<'_, D> {
             ran += stats.ran;
             waited += stats.waited;
         }
-        Ok(FaultEffect {
-            targets: vec![format!("{cpus} CPUs")],
-            // The CPUs were saturated if, on average, more than one hog was waiting.
-            n_observed_effects: u64::from(waited > duration),
-            evidence: format!(
-                "{} processes used {} ms of CPU time, and waited {} ms for more",
-                hogs.0.len(),
-                ran.as_millis(),
-                waited.as_millis()
-            ),
-        })
+        let evidence = format!(
+            "{} processes on {cpus} CPUs ran for {} ms, and waited {} ms for more",
+            hogs.0.len(),
+            ran.as_millis(),
+            waited.as_millis()
+        );
+        // The CPUs were saturated if, on average, more than one hog was waiting.
+        Ok(FaultEffect::observed(waited > duration, evidence))
     }
 }
 

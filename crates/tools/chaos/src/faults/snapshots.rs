@@ -76,7 +76,6 @@ mod tests {
     use std::path::PathBuf;
     use std::sync::Arc;
 
-    use regency_client::Http;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -104,18 +103,19 @@ mod tests {
         let http = mock_master(answer).await;
         let text = format!("[[master]]\nid = 1\nhttp = \"{http}\"\nkill = \"\"\nstart = \"\"\n");
         let mut driver = CommandDriver::parse(&text).expect("a cluster");
-        let mut injector = FaultInjector {
-            driver: &mut driver,
-            record: Arc::new(Recorder::new([(1, http)])),
-            http: Http::default(),
-            program: PathBuf::from(program),
-            scratch: dir.path().to_owned(),
-        };
+        let record = Arc::new(Recorder::new([(1, http)]));
+        let mut injector = FaultInjector::new(
+            &mut driver,
+            record,
+            PathBuf::from(program),
+            dir.path().to_owned(),
+        );
         let step = Step {
             at_ms: 1,
             nemesis: Nemesis::SnapshotSave,
             lasts_ms: 0,
             random_bits: 0,
+            overlaps: false,
         };
         let effect = injector.save_snapshots(&step).await.expect("it is tried");
         let findings = injector.record.history().findings.clone();

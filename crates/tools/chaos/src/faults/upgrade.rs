@@ -32,6 +32,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         else {
             return Ok(FaultEffect::none("all members run the new program"));
         };
+        self.begin_absence(&[member], "restart");
         let pid = self.driver.pid(member);
         if member.kind == Kind::Master {
             self.record.count_restart(member.id);

@@ -27,6 +27,7 @@ h1 { font-size: 1.5rem; } h2 { font-size: 1.1rem; margin-top: 2rem; }
 .warn { color: var(--warn); } .result { font-weight: 700; }
 table { border-collapse: collapse; width: 100%; } td, th { text-align: left; padding: .25rem .6rem;
   border-bottom: 1px solid var(--line); vertical-align: top; }
+td.time { width: 6rem; white-space: nowrap; } summary { cursor: pointer; }
 td.n, th.n { text-align: right; font-variant-numeric: tabular-nums; }
 svg { width: 100%; height: auto; } svg text { fill: var(--text); font: 11px system-ui, sans-serif; }
 .grid { stroke: var(--line); } .fault { fill: var(--fault); } .none { fill: var(--dim); }
@@ -46,7 +47,7 @@ pub fn render_html(report: &Report) -> String {
         RunResult::Failed => ("bad", "failed: an invariant was violated"),
         RunResult::Inconclusive => (
             "warn",
-            "inconclusive: a required fault did not take effect, or an invariant was not tested",
+            "inconclusive: a required fault did not take effect, an invariant was not tested, or a command failed",
         ),
         RunResult::HarnessError => (
             "warn",
@@ -69,6 +70,8 @@ pub fn render_html(report: &Report) -> String {
                 @if !report.reasons.is_empty() {
                     ul { @for reason in &report.reasons { li { (reason) } } }
                 }
+                (violations(report))
+                h2 { "Summary" }
                 (summary_table(report))
                 h2 { "Timeline" }
                 (timeline(report))
@@ -84,6 +87,24 @@ pub fn render_html(report: &Report) -> String {
         }
     };
     markup.into_string()
+}
+
+/// Each violated invariant, with the histories of its violations. Only the first of them is unfolded.
+fn violations(report: &Report) -> Markup {
+    html! {
+        @for verdict in report.verdicts.iter().filter(|verdict| verdict.n_violations > 0) {
+            h2 class="bad" { "Violated: " (verdict.title()) }
+            p class="dim" { (verdict.promise) ". Times count from the start of the run." }
+            @for (n, (violation, events)) in verdict.listed_violations().enumerate() {
+                details open[n == 0] {
+                    summary { (violation) }
+                    table { tbody { @for event in events {
+                        tr { td class="n time" { (format!("{:.3} s", event.at_us as f64 / 1e6)) } td { (event.text) } }
+                    } } }
+                }
+            }
+        }
+    }
 }
 
 fn summary_table(report: &Report) -> Markup {
@@ -158,12 +179,7 @@ fn invariants_table(report: &Report) -> Markup {
                 @for verdict in &report.verdicts {
                     tr {
                         th { (verdict.id) }
-                        td {
-                            (verdict.promise)
-                            @if !verdict.violations.is_empty() {
-                                ul { @for violation in &verdict.violations { li class="bad" { code { (violation) } } } }
-                            }
-                        }
+                        td { (verdict.name) br; span class="dim" { (verdict.promise) } }
                         td class="n" { (verdict.checked) }
                         td {
                             @if let Some(why) = &verdict.undecided { span class="warn" { "undecided: " (why) } }
@@ -295,7 +311,9 @@ mod tests {
         };
         let page = render_html(&report);
         for part in [
+            "Violated: I10 (acknowledged writes are visible)",
             "returned nothing",
+            "0.900 s</td><td>a write of k = 1 at master 1 is acknowledged",
             "pid 4 is gone",
             "master 2 leads term 1",
             "&lt;b&gt;",

@@ -4,12 +4,16 @@ use super::Verdict;
 use crate::history::History;
 
 pub(super) fn check(history: &History) -> Verdict {
-    let mut verdict = Verdict::new("crashes", "No process exits unexpectedly");
+    let mut verdict = Verdict::new(
+        "crashes",
+        "no process crashes",
+        "No process exits unexpectedly",
+    );
     if history.sees_crashes {
         verdict.count_check();
     }
     for crash in &history.crashes {
-        verdict.add_violation(crash.clone());
+        verdict.add_noticed_violation(history, crash);
     }
     verdict
 }

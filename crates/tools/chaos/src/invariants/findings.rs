@@ -6,12 +6,13 @@ use crate::history::History;
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "findings",
+        "operations on the cluster succeed",
         "Masters restart, resume after a pause, and exit when removed; membership changes and \
          subscriptions succeed; snapshots are valid",
     );
     verdict.count_check();
     for finding in &history.findings {
-        verdict.add_violation(finding.clone());
+        verdict.add_noticed_violation(history, finding);
     }
     verdict
 }

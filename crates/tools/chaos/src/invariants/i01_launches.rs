@@ -11,6 +11,7 @@ use crate::history::{FrameworkEventKind, History};
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I1",
+        "a launch has one outcome",
         "A launch starts at most once, and exactly one definite outcome is reported",
     );
     let mut launched = BTreeSet::new();
@@ -41,9 +42,14 @@ pub(super) fn check(history: &History) -> Verdict {
         match terminal_updates.get(task) {
             // The cluster did not recover, which invariant I16 reports.
             None if history.healed_after_ms.is_none() => {}
-            None => verdict.add_violation(format!("no terminal update for {task}")),
+            None => {
+                verdict.add_violation_about(history, task, format!("no terminal update for {task}"))
+            }
             Some(ends) if ends.len() > 1 => {
-                verdict.add_violation(format!("{task} has several terminal states: {ends:?}"));
+                let states: Vec<&str> = ends.iter().map(|(state, _)| *state).collect();
+                let description =
+                    format!("{task} has several terminal updates: {}", states.join(", "));
+                verdict.add_violation_about(history, task, description);
             }
             Some(_) => {}
         }
@@ -51,7 +57,7 @@ pub(super) fn check(history: &History) -> Verdict {
     for (task, starts) in history.ledger.iter().flatten() {
         verdict.count_check();
         if *starts > 1 {
-            verdict.add_violation(format!("{task} ran {starts} times"));
+            verdict.add_violation_about(history, task, format!("{task} ran {starts} times"));
         }
     }
     verdict

@@ -22,6 +22,7 @@ const SUBSCRIPTIONS_IN_FLIGHT: u64 = 1;
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I2",
+        "an offer is used once",
         "An offer is accepted at most once, sent once per stream, and not sent again after it was \
          used",
     );
@@ -60,27 +61,42 @@ pub(super) fn check(history: &History) -> Verdict {
                 verdict.count_check();
                 let is_repeated = !sent_on_stream.insert(offer);
                 if is_repeated {
-                    verdict.add_violation(format!("offer {offer} was sent twice on a stream"));
+                    verdict.add_violation_about(
+                        history,
+                        offer,
+                        format!("offer {offer} was sent twice on a stream"),
+                    );
                 }
                 if let Some(used_in) = subscription_by_used_offer.get(offer.as_str())
                     && *used_in + SUBSCRIPTIONS_IN_FLIGHT < subscription
                 {
-                    verdict
-                        .add_violation(format!("offer {offer} was sent again after it was used"));
+                    verdict.add_violation_about(
+                        history,
+                        offer,
+                        format!("offer {offer} was sent again after it was used"),
+                    );
                 }
             }
             FrameworkEventKind::Updated { task, state, .. }
                 if tasks_with_reused_offer.contains(task.as_str())
                     && STARTED_STATES.contains(&state.as_str()) =>
             {
-                verdict.add_violation(format!("{task} is {state}, launched with a used offer"));
+                verdict.add_violation_about(
+                    history,
+                    task,
+                    format!("{task} is {state}, launched with a used offer"),
+                );
             }
             _ => {}
         }
     }
     for (task, _) in history.ledger.iter().flatten() {
         if tasks_with_reused_offer.contains(task.as_str()) {
-            verdict.add_violation(format!("{task} ran, launched with a used offer"));
+            verdict.add_violation_about(
+                history,
+                task,
+                format!("{task} ran, launched with a used offer"),
+            );
         }
     }
     verdict

@@ -6,6 +6,7 @@ use crate::history::{AgentSample, History, SampleContent};
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I3",
+        "no agent is overcommitted",
         "Used and offered resources of an agent never exceed its total",
     );
     for sample in &history.state_samples {
@@ -19,10 +20,13 @@ pub(super) fn check(history: &History) -> Verdict {
                 verdict.count_check();
             }
             for (resource, excess) in overcommitted(agent) {
-                verdict.add_violation(format!(
-                    "{} thousandths of {resource} too many on {} at index {} of master {}",
-                    excess, agent.id, sample.index, sample.master
-                ));
+                verdict.add_violation_at(
+                    sample.to_us,
+                    format!(
+                        "{} thousandths of {resource} too many on {} at index {} of master {}",
+                        excess, agent.id, sample.index, sample.master
+                    ),
+                );
             }
         }
     }

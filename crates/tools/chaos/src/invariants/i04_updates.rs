@@ -20,6 +20,7 @@ struct UnacknowledgedUpdate<'a> {
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I4",
+        "updates are repeated until acknowledged",
         "An update is repeated until it is acknowledged, and not sent on later subscriptions; only \
          then follows the next one of the task",
     );
@@ -46,9 +47,13 @@ pub(super) fn check(history: &History) -> Verdict {
                 let is_too_late = acknowledged_in
                     .is_some_and(|number| *number + SUBSCRIPTIONS_IN_FLIGHT < subscription);
                 if is_too_late {
-                    verdict.add_violation(format!(
-                        "{state} of {task} ({uuid}) was sent again after it was acknowledged"
-                    ));
+                    verdict.add_violation_about(
+                        history,
+                        task,
+                        format!(
+                            "{state} of {task} ({uuid}) was sent again after it was acknowledged"
+                        ),
+                    );
                 }
                 if acknowledged_in.is_none() {
                     unacknowledged.insert(
@@ -60,7 +65,11 @@ pub(super) fn check(history: &History) -> Verdict {
                     );
                 }
                 if ended_tasks.contains(task.as_str()) && !*terminal {
-                    verdict.add_violation(format!("{task} is {state} after a terminal state"));
+                    verdict.add_violation_about(
+                        history,
+                        task,
+                        format!("{task} is {state} after a terminal state"),
+                    );
                 }
                 if *terminal {
                     ended_tasks.insert(task);
@@ -72,9 +81,11 @@ pub(super) fn check(history: &History) -> Verdict {
     for (uuid, UnacknowledgedUpdate { task, received_in }) in unacknowledged {
         // If the cluster has not recovered, the update may still be on its way.
         if received_in < subscription && history.healed_after_ms.is_some() {
-            verdict.add_violation(format!(
-                "an unacknowledged update of {task} ({uuid}) was not sent again"
-            ));
+            verdict.add_violation_about(
+                history,
+                task,
+                format!("an unacknowledged update of {task} ({uuid}) was not sent again"),
+            );
         }
     }
     verdict

@@ -8,6 +8,7 @@ use crate::history::{FrameworkEventKind, History};
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I5",
+        "task states only advance",
         "The states of a task advance, and a terminal state is final",
     );
     let mut seen_uuids: BTreeSet<&str> = BTreeSet::new();
@@ -26,19 +27,29 @@ pub(super) fn check(history: &History) -> Verdict {
         }
         verdict.count_check();
         let Some(rank) = rank(state) else {
-            verdict.add_violation(format!("{task} has the unknown state {state}"));
+            verdict.add_violation_about(
+                history,
+                task,
+                format!("{task} has the unknown state {state}"),
+            );
             continue;
         };
         match last.get(task.as_str()) {
             Some((ended, RANK_TERMINAL)) if *ended != state => {
-                verdict.add_violation(format!(
-                    "{task} is {state} after the terminal state {ended}"
-                ));
+                verdict.add_violation_about(
+                    history,
+                    task,
+                    format!("{task} is {state} after the terminal state {ended}"),
+                );
             }
             // An agent that was unreachable may report any state.
             Some((_, RANK_UNREACHABLE)) | None => {}
             Some((before, rank_before)) if rank < *rank_before && rank != RANK_UNREACHABLE => {
-                verdict.add_violation(format!("{task} is {state} after {before}"));
+                verdict.add_violation_about(
+                    history,
+                    task,
+                    format!("{task} is {state} after {before}"),
+                );
             }
             Some(_) => {}
         }

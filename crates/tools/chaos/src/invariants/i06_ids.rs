@@ -8,6 +8,7 @@ use crate::history::{AgentSample, FrameworkEventKind, History, SampleContent, St
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I6",
+        "ids are stable",
         "Ids of agents, frameworks and offers are stable, unique, and never reused",
     );
     check_listed_ids(history, &mut verdict);
@@ -26,9 +27,9 @@ fn check_listed_ids(history: &History, verdict: &mut Verdict) {
     };
     for sample in samples {
         match &sample.content {
-            SampleContent::Agents(agents) => ids.check_agents(agents, verdict),
+            SampleContent::Agents(agents) => ids.check_agents(sample.to_us, agents, verdict),
             SampleContent::Frameworks { known, ended } => {
-                ids.check_frameworks(known, ended, verdict)
+                ids.check_frameworks(sample.to_us, known, ended, verdict)
             }
             SampleContent::Quota(_) | SampleContent::Schedule(_) => {}
         }
@@ -45,7 +46,7 @@ struct ListedIds<'a> {
 }
 
 impl<'a> ListedIds<'a> {
-    fn check_agents(&mut self, agents: &'a [AgentSample], verdict: &mut Verdict) {
+    fn check_agents(&mut self, at_us: u64, agents: &'a [AgentSample], verdict: &mut Verdict) {
         let mut listed_ids = BTreeSet::new();
         for agent in agents {
             let id = agent.id.as_str();
@@ -53,25 +54,35 @@ impl<'a> ListedIds<'a> {
             verdict.count_check();
             let is_duplicate = !listed_ids.insert(id);
             if is_duplicate {
-                verdict.add_violation(format!("{id} is listed twice"));
+                verdict.add_violation_at(at_us, format!("{id} is listed twice"));
             }
             let first_address = *self.address_by_agent.entry(id).or_insert(address);
             if first_address != address {
-                verdict.add_violation(format!("{id} moved from {first_address} to {address}"));
+                verdict.add_violation_at(
+                    at_us,
+                    format!("{id} moved from {first_address} to {address}"),
+                );
             }
             let earlier_id = *self.agent_by_address.entry(address).or_insert(id);
             if self.gone_agents.contains(earlier_id) {
                 // Only an agent that was marked gone may return with a new id.
                 self.agent_by_address.insert(address, id);
             } else if earlier_id != id {
-                verdict.add_violation(format!(
-                    "the agent at {address} changed its id from {earlier_id} to {id}"
-                ));
+                verdict.add_violation_at(
+                    at_us,
+                    format!("the agent at {address} changed its id from {earlier_id} to {id}"),
+                );
             }
         }
     }
 
-    fn check_frameworks(&mut self, known: &[String], removed: &'a [String], verdict: &mut Verdict) {
+    fn check_frameworks(
+        &mut self,
+        at_us: u64,
+        known: &[String],
+        removed: &'a [String],
+        verdict: &mut Verdict,
+    ) {
         self.removed_frameworks
             .extend(removed.iter().map(String::as_str));
         let mut listed_ids = BTreeSet::new();
@@ -79,10 +90,10 @@ impl<'a> ListedIds<'a> {
             verdict.count_check();
             let is_duplicate = !listed_ids.insert(id);
             if is_duplicate {
-                verdict.add_violation(format!("{id} is listed twice"));
+                verdict.add_violation_at(at_us, format!("{id} is listed twice"));
             }
             if self.removed_frameworks.contains(id.as_str()) {
-                verdict.add_violation(format!("{id} is listed after it was removed"));
+                verdict.add_violation_at(at_us, format!("{id} is listed after it was removed"));
             }
         }
     }
@@ -99,17 +110,21 @@ fn check_received_ids(history: &History, verdict: &mut Verdict) {
                 verdict.count_check();
                 let first = *first_id.get_or_insert(framework);
                 if first != framework {
-                    verdict.add_violation(format!(
-                        "the framework id changed from {first} to {framework}"
-                    ));
+                    verdict.add_violation_at(
+                        event.at_us,
+                        format!("the framework id changed from {first} to {framework}"),
+                    );
                 }
             }
             FrameworkEventKind::Offered { offer, content } => {
                 verdict.count_check();
                 let first = *offers.entry(offer).or_insert(content);
                 if first != content {
-                    verdict
-                        .add_violation(format!("offer {offer} changed from {first} to {content}"));
+                    verdict.add_violation_about(
+                        history,
+                        offer,
+                        format!("offer {offer} changed from {first} to {content}"),
+                    );
                 }
             }
             _ => {}

@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Verdict;
 use crate::history::{FrameworkEventKind, History};
+use crate::narrative::leader_event;
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I7",
+        "a term has one leader",
         "A term has one leader, and the masters know all tasks that ran",
     );
     let mut leader_of: BTreeMap<u64, u64> = BTreeMap::new();
@@ -18,7 +20,16 @@ pub(super) fn check(history: &History) -> Verdict {
         verdict.count_check();
         let first = *leader_of.entry(*term).or_insert(*master);
         if first != *master {
-            verdict.add_violation(format!("masters {first} and {master} both led term {term}"));
+            verdict.add_violation_with(
+                format!("masters {first} and {master} both led term {term}"),
+                || {
+                    let leaders = history.leaders.iter();
+                    leaders
+                        .filter(|it| it.term == *term)
+                        .map(leader_event)
+                        .collect()
+                },
+            );
         }
     }
     let reported_tasks: BTreeSet<&str> = history
@@ -35,7 +46,11 @@ pub(super) fn check(history: &History) -> Verdict {
         // A cluster that never recovered from the faults cannot report all tasks. That violates I16 instead.
         let has_recovered = history.healed_after_ms.is_some();
         if has_recovered && !reported_tasks.contains(task.as_str()) {
-            verdict.add_violation(format!("{task} ran, but no master reported it"));
+            verdict.add_violation_about(
+                history,
+                task,
+                format!("{task} ran, but no master reported it"),
+            );
         }
     }
     verdict

@@ -2,25 +2,30 @@
 
 use super::Verdict;
 use crate::history::{AgentRemoval, FrameworkEventKind, History, SampleContent};
+use crate::narrative::index_events;
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I8",
+        "a gone agent stays gone",
         "An agent that was marked gone is refused and returns only under a new id, and none of its \
          tasks starts any more",
     );
     for removal in &history.gone_agents {
         verdict.count_check();
         let agent = &removal.agent;
+        let removal_events = || index_events(history, removal.gone_since_index);
         if removal.exit_message.is_none() {
-            verdict.add_violation(format!(
-                "{agent} returned after it was marked gone, and kept running"
-            ));
+            verdict.add_violation_with(
+                format!("{agent} returned after it was marked gone, and kept running"),
+                removal_events,
+            );
         }
         if removal.new_id == *agent {
-            verdict.add_violation(format!(
-                "{agent} registered under its old id with an empty work directory"
-            ));
+            verdict.add_violation_with(
+                format!("{agent} registered under its old id with an empty work directory"),
+                removal_events,
+            );
         }
         check_not_listed(history, removal, &mut verdict);
         check_no_task_started(history, removal, &mut verdict);
@@ -39,10 +44,13 @@ fn check_not_listed(history: &History, removal: &AgentRemoval, verdict: &mut Ver
         }
         verdict.count_check();
         if agents.iter().any(|agent| agent.id == removal.agent) {
-            verdict.add_violation(format!(
-                "master {} lists {} at index {}, but it was marked gone before index {}",
-                sample.master, removal.agent, sample.index, removal.gone_since_index
-            ));
+            verdict.add_violation_at(
+                sample.to_us,
+                format!(
+                    "master {} lists {} at index {}, but it was marked gone before index {}",
+                    sample.master, removal.agent, sample.index, removal.gone_since_index
+                ),
+            );
         }
     }
 }
@@ -67,7 +75,11 @@ fn check_no_task_started(history: &History, removal: &AgentRemoval, verdict: &mu
             ledger.get(task).copied().unwrap_or_default()
         };
         if n_runs(final_ledger) > n_runs(ledger_at_removal) {
-            verdict.add_violation(format!("{task} started after {agent} was marked gone"));
+            verdict.add_violation_about(
+                history,
+                task,
+                format!("{task} started after {agent} was marked gone"),
+            );
         }
     }
 }

@@ -6,13 +6,14 @@ use crate::history::{FrameworkEventKind, History};
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I9",
+        "failovers lose no task",
         "No task is lost or unreachable: no fault disconnects an agent for as long as its timeout",
     );
     for event in &history.framework_events {
         if let FrameworkEventKind::Updated { task, state, .. } = &event.kind {
             verdict.count_check();
             if matches!(state.as_str(), "TASK_LOST" | "TASK_UNREACHABLE") {
-                verdict.add_violation(format!("{task} is {state}"));
+                verdict.add_violation_about(history, task, format!("{task} is {state}"));
             }
         }
     }

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 
 use super::Verdict;
 use crate::history::{History, Operation, OperationOutcome, RegisterCall};
+use crate::narrative::{operation_event, value_text};
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I10",
+        "acknowledged writes are visible",
         "An acknowledged write is visible in every later consistent read, from any master",
     );
     for (key, operations) in history.registers() {
@@ -31,26 +33,23 @@ fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
         let Some(newest) = writes.newest_acknowledged_before(read.from_us) else {
             continue;
         };
-        let master = read.master;
-        let stale_read = |returned: &str| {
-            format!(
-                "{key} = {} was acknowledged at {} us, but at {} us master {master} returned {returned}",
-                newest.value, newest.to_us, read.from_us
-            )
+        let returned = format!(
+            "master {} returned {} for {key}",
+            read.master,
+            value_text(value)
+        );
+        let description = match value.map(|value| writes.end_by_value.get(&value)) {
+            Some(Some(to_us)) if *to_us >= newest.from_us => continue,
+            Some(None) => format!("{returned}, which was never written"),
+            Some(Some(_)) | None => format!("{returned}, after {} was acknowledged", newest.value),
         };
-        let Some(value) = value else {
-            verdict.add_violation(stale_read("nothing"));
-            continue;
-        };
-        match writes.end_by_value.get(&value) {
-            None => verdict.add_violation(format!(
-                "master {master} returned {key} = {value}, which was never written"
-            )),
-            Some(&to_us) if to_us < newest.from_us => {
-                verdict.add_violation(stale_read(&value.to_string()));
-            }
-            Some(_) => {}
-        }
+        verdict.add_violation_with(description, || {
+            let calls = [value, Some(newest.value)].map(|value| value.map(RegisterCall::Write));
+            let writes = operations
+                .iter()
+                .filter(|it| calls.contains(&Some(it.call)));
+            writes.chain([read]).map(|it| operation_event(it)).collect()
+        });
     }
 }
 

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use super::Verdict;
 use crate::history::{History, Operation, OperationOutcome, RegisterCall};
+use crate::narrative::operation_event;
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I11",
+        "reads never go backwards",
         "Every read carries its index, which is not below the requested one and never goes \
          backwards on one master; equal indexes have equal data on all masters",
     );
@@ -60,19 +62,25 @@ fn check_requested_index(read: AnsweredRead<'_>, verdict: &mut Verdict) {
     if let RegisterCall::ReadStale(index_min) = read.operation.call
         && read.index < index_min
     {
-        verdict.add_violation(format!(
+        let description = format!(
             "master {} returned index {} instead of at least {index_min}",
             read.operation.master, read.index
-        ));
+        );
+        verdict.add_violation_with(description, || vec![operation_event(read.operation)]);
     }
 }
 
 fn check_same_data(first: AnsweredRead<'_>, read: AnsweredRead<'_>, verdict: &mut Verdict) {
     if first.digest != read.digest {
-        verdict.add_violation(format!(
+        let description = format!(
             "masters {} and {} have different data at index {}",
             first.operation.master, read.operation.master, read.index
-        ));
+        );
+        verdict.add_violation_with(description, || {
+            [first.operation, read.operation]
+                .map(operation_event)
+                .to_vec()
+        });
     }
 }
 
@@ -82,18 +90,23 @@ fn check_monotonic(mut reads: Vec<AnsweredRead<'_>>, verdict: &mut Verdict) {
     by_end.sort_unstable_by_key(|read| read.operation.to_us);
     let mut by_end = by_end.into_iter().peekable();
     reads.sort_by_key(|read| read.operation.from_us);
-    // The highest index among the reads that ended before the current one started.
-    let mut highest = 0;
+    // The read with the highest index among those that ended before the current one started.
+    let mut highest: Option<AnsweredRead<'_>> = None;
     for read in reads {
         let start_us = read.operation.from_us;
         while let Some(ended) = by_end.next_if(|other| other.operation.to_us < start_us) {
-            highest = highest.max(ended.index);
+            highest = highest.filter(|it| it.index > ended.index).or(Some(ended));
         }
-        if read.index < highest {
-            verdict.add_violation(format!(
-                "master {} went back from index {highest} to {} at {start_us} us",
-                read.operation.master, read.index
-            ));
+        if let Some(earlier) = highest.filter(|it| read.index < it.index) {
+            let description = format!(
+                "master {} went back from index {} to {}",
+                read.operation.master, earlier.index, read.index
+            );
+            verdict.add_violation_with(description, || {
+                [earlier.operation, read.operation]
+                    .map(operation_event)
+                    .to_vec()
+            });
         }
     }
 }

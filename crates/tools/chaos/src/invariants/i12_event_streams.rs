@@ -9,6 +9,7 @@ use std::ops::Bound::{Excluded, Included};
 
 use super::Verdict;
 use crate::history::{History, RecordedStream};
+use crate::narrative::index_events;
 
 /// Log index, and number of the event in that entry; `u64::MAX` means after all of its events.
 type Position = (u64, u64);
@@ -23,13 +24,14 @@ struct FirstCopy {
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I12",
+        "event streams are ordered and complete",
         "Event streams are ordered, without duplicates and equal on all masters, and can be \
          resumed at any master",
     );
     let streams: Vec<(&RecordedStream, Vec<(Position, Digest)>)> = history
         .streams
         .iter()
-        .map(|stream| (stream, check_order(stream, &mut verdict)))
+        .map(|stream| (stream, check_order(history, stream, &mut verdict)))
         .collect();
     let mut all_events: BTreeMap<Position, FirstCopy> = BTreeMap::new();
     for (stream, events) in &streams {
@@ -40,15 +42,16 @@ pub(super) fn check(history: &History) -> Verdict {
             });
             if first.digest != *digest {
                 let (index, part) = at;
-                verdict.add_violation(format!(
+                let description = format!(
                     "masters {} and {} sent different events at {index}.{part}",
                     first.master, stream.master
-                ));
+                );
+                verdict.add_violation_with(description, || index_events(history, *index));
             }
         }
     }
     for (stream, events) in &streams {
-        check_complete(stream, events, &all_events, &mut verdict);
+        check_complete(history, stream, events, &all_events, &mut verdict);
     }
     if !history.streams.iter().any(was_resumed) {
         // Without a resumed stream, the invariant counts as not tested.
@@ -59,6 +62,7 @@ pub(super) fn check(history: &History) -> Verdict {
 
 /// Checks that a stream has all events that any reader received between the stream's start and its end.
 fn check_complete(
+    history: &History,
     stream: &RecordedStream,
     events: &[(Position, Digest)],
     all_events: &BTreeMap<Position, FirstCopy>,
@@ -77,10 +81,11 @@ fn check_complete(
     for (at, copy) in all_events.range((Excluded(begin), Included(*last))) {
         if positions.binary_search(at).is_err() {
             let (index, part) = at;
-            verdict.add_violation(format!(
+            let description = format!(
                 "reader {} did not get {index}.{part} from master {}, but master {} sent it",
                 stream.reader, stream.master, copy.master
-            ));
+            );
+            verdict.add_violation_with(description, || index_events(history, *index));
         }
     }
 }
@@ -96,7 +101,11 @@ fn was_resumed(stream: &RecordedStream) -> bool {
 }
 
 /// Checks that the positions of a stream rise. Returns the position and the digest of each event.
-fn check_order(stream: &RecordedStream, verdict: &mut Verdict) -> Vec<(Position, Digest)> {
+fn check_order(
+    history: &History,
+    stream: &RecordedStream,
+    verdict: &mut Verdict,
+) -> Vec<(Position, Digest)> {
     let mut last = resumed_after(stream);
     let mut events = Vec::new();
     for (text, digest) in &stream.events {
@@ -108,11 +117,12 @@ fn check_order(stream: &RecordedStream, verdict: &mut Verdict) -> Vec<(Position,
             ));
             continue;
         };
-        if last.is_some_and(|last| at <= last) {
-            verdict.add_violation(format!(
-                "reader {} got {text} from master {} after {last:?}",
+        if let Some((index, _)) = last.filter(|last| at <= *last) {
+            let description = format!(
+                "reader {} got {text} from master {} again or too late, at log entry {index}",
                 stream.reader, stream.master
-            ));
+            );
+            verdict.add_violation_with(description, || index_events(history, index));
         }
         last = Some(at);
         events.push((at, *digest));

@@ -4,9 +4,14 @@ use std::collections::BTreeMap;
 
 use super::Verdict;
 use crate::history::History;
+use crate::narrative::index_events;
 
 pub(super) fn check(history: &History) -> Verdict {
-    let mut verdict = Verdict::new("I13", "Masters have the same state at the same log index");
+    let mut verdict = Verdict::new(
+        "I13",
+        "masters have equal state",
+        "Masters have the same state at the same log index",
+    );
     // The first digest that was reported for each log index, and the master that reported it.
     let mut first_by_index: BTreeMap<u64, (&str, u64)> = BTreeMap::new();
     for reported in &history.digests {
@@ -19,10 +24,11 @@ pub(super) fn check(history: &History) -> Verdict {
         }
         verdict.count_check();
         if digest != reported.digest {
-            verdict.add_violation(format!(
+            let description = format!(
                 "at index {} master {master} has digest {digest}, master {} has {}",
                 reported.index, reported.master, reported.digest
-            ));
+            );
+            verdict.add_violation_with(description, || index_events(history, reported.index));
         }
     }
     verdict

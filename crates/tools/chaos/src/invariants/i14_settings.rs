@@ -5,9 +5,14 @@
 
 use super::Verdict;
 use crate::history::{History, SampleContent, SettingChange, StateSample};
+use crate::narrative::{TimedEvent, value_text};
 
 pub(super) fn check(history: &History) -> Verdict {
-    let mut verdict = Verdict::new("I14", "Quotas and maintenance schedules survive failovers");
+    let mut verdict = Verdict::new(
+        "I14",
+        "settings survive failovers",
+        "Quotas and maintenance schedules survive failovers",
+    );
     for sample in &history.state_samples {
         let (name, observed) = match sample.content {
             SampleContent::Quota(observed) => ("quota", observed),
@@ -30,10 +35,25 @@ pub(super) fn check(history: &History) -> Verdict {
             }
         };
         if !is_valid {
-            verdict.add_violation(format!(
-                "{name} is {observed:?} at index {} of master {}, but {last_acknowledged:?} was set",
-                sample.index, sample.master
-            ));
+            let [observed, set] = [observed, last_acknowledged].map(value_text);
+            let read = format!(
+                "master {} returned {observed} for the {name}",
+                sample.master
+            );
+            verdict.add_violation_with(format!("{read}, after {set} was set"), || {
+                let mut changes = history.settings.iter();
+                let change =
+                    changes.find(|it| it.name == name && Some(it.value) == last_acknowledged);
+                let set_at_us = change.and_then(|change| change.to_us);
+                let mut events = Vec::from_iter(
+                    set_at_us.map(|us| TimedEvent::new(us, format!("the {name} is set to {set}"))),
+                );
+                events.push(TimedEvent::new(
+                    sample.to_us,
+                    format!("{read} at index {}", sample.index),
+                ));
+                events
+            });
         }
     }
     verdict

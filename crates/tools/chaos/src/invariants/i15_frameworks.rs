@@ -15,6 +15,7 @@ const REMOVAL_SLACK_US: u64 = 30_000_000;
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I15",
+        "failover timeouts are kept",
         "A disconnected framework is removed after its failover timeout, and not before",
     );
     let mut visits: BTreeMap<&str, Vec<&FrameworkVisit>> = BTreeMap::new();
@@ -47,7 +48,7 @@ fn check_not_removed_early(visit: &FrameworkVisit, sample: &StateSample, verdict
     let has_timed_out = visit
         .timeout_end_us()
         .is_some_and(|end_us| end_us <= sample.to_us);
-    verdict.require(has_timed_out, || {
+    verdict.require_at(sample.to_us, has_timed_out, || {
         format!(
             "{} was removed {} ms after it subscribed, before its failover timeout",
             visit.framework,
@@ -64,7 +65,7 @@ fn check_not_overdue(
 ) {
     let deadline_us = removal_deadline_us(history, visit, sample.from_us);
     let may_be_listed = deadline_us.is_none_or(|deadline_us| sample.from_us <= deadline_us);
-    verdict.require(may_be_listed, || {
+    verdict.require_at(sample.to_us, may_be_listed, || {
         format!(
             "{} was not removed {} ms after it disconnected, although a master led long enough",
             visit.framework,

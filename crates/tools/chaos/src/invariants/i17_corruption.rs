@@ -6,6 +6,7 @@ use crate::history::{CorruptionReaction, History};
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "I17",
+        "corruption is detected",
         "Corruption is detected before data is served: the master exits with the reason, or \
          recovers",
     );
@@ -21,15 +22,15 @@ pub(super) fn check(history: &History) -> Verdict {
             | CorruptionReaction::Repaired
             | CorruptionReaction::Unseen => {}
             CorruptionReaction::Crashed { message } => {
-                verdict.add_violation(format!("{description}: {message}"))
+                verdict.add_violation_at(corruption.at_us, format!("{description}: {message}"))
             }
-            CorruptionReaction::Differs { digests } => {
-                verdict.add_violation(format!("{description}: serves {digests}"))
-            }
+            CorruptionReaction::Differs { digests } => verdict
+                .add_violation_at(corruption.at_us, format!("{description}: serves {digests}")),
             CorruptionReaction::Silent => {
-                verdict.add_violation(format!(
-                    "{description}: neither exits with a reason nor follows"
-                ));
+                verdict.add_violation_at(
+                    corruption.at_us,
+                    format!("{description}: neither exits with a reason nor follows"),
+                );
             }
         }
     }
@@ -45,6 +46,7 @@ mod tests {
     fn a_replica_that_serves_damage_is_found() {
         let corruption = |reaction| History {
             corruptions: vec![Corruption {
+                at_us: 0,
                 master: 2,
                 description: "bit 3".to_owned(),
                 reaction,

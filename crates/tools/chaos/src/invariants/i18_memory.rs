@@ -4,16 +4,16 @@ use super::Verdict;
 use crate::history::History;
 
 pub(super) fn check(history: &History) -> Verdict {
-    let mut verdict = Verdict::new("I18", "No master uses more memory than memory_max_mib");
+    let mut verdict = Verdict::new(
+        "I18",
+        "memory is bounded",
+        "No master uses more memory than memory_max_mib",
+    );
     for peak in &history.memory {
         verdict.count_check();
         if peak.bytes > history.memory_max_bytes {
-            verdict.add_violation(format!(
-                "master {} used {} MiB before {} s",
-                peak.master,
-                peak.bytes >> 20,
-                peak.at_us / 1_000_000
-            ));
+            let description = format!("master {} used {} MiB", peak.master, peak.bytes >> 20);
+            verdict.add_violation_at(peak.at_us, description);
         }
     }
     verdict

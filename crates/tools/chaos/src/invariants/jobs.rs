@@ -40,6 +40,7 @@ fn describe((trigger, job, index, attempt): (&str, &str, u32, u32)) -> String {
 fn check_not_doubled(jobs: &JobHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "J1",
+        "no run is doubled",
         "No due time or submission of a job starts a task twice, also across a restore",
     );
     let mut started = BTreeSet::new();
@@ -57,6 +58,7 @@ fn check_not_doubled(jobs: &JobHistory) -> Verdict {
 fn check_not_missed(jobs: &JobHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "J2",
+        "no run is missed",
         "Each due time and each acknowledged submission starts all its tasks",
     );
     verdict.checked = (jobs.triggers.len() * TASKS_PER_TRIGGER.len()) as u64;
@@ -69,6 +71,7 @@ fn check_not_missed(jobs: &JobHistory) -> Verdict {
 fn check_order(jobs: &JobHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "J3",
+        "no run starts early",
         "No run starts before its due time, or before its dependencies have ended",
     );
     let mut ended = BTreeSet::new();
@@ -99,6 +102,7 @@ fn check_order(jobs: &JobHistory) -> Verdict {
 fn check_timeouts(jobs: &JobHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "J4",
+        "a timeout is no success",
         "A run that timed out is no success, even if it exits with 0",
     );
     for line in starts(jobs).filter(|line| [CLEANUP, NEVER_RUN].contains(&line.job.as_str())) {

@@ -31,6 +31,7 @@ mod stateful;
 use serde::{Deserialize, Serialize};
 
 use crate::history::History;
+use crate::narrative::{self, TimedEvent};
 pub use stateful::check_stateful;
 
 /// Maximum number of listed violations of an invariant; all are counted.
@@ -39,8 +40,11 @@ const LISTED_MAX: usize = 20;
 /// Result of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// Its short name.
+    /// Its id, such as `I1`.
     pub id: String,
+    /// Its name, in a few words.
+    #[serde(default)]
+    pub name: String,
     /// The invariant as a sentence.
     pub promise: String,
     /// Number of checks.
@@ -49,19 +53,24 @@ pub struct Verdict {
     pub n_violations: u64,
     /// Descriptions of the first violations.
     pub violations: Vec<String>,
+    /// The history of each of `violations`; empty where the evidence has no times.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub histories: Vec<Vec<TimedEvent>>,
     /// The reason if the checker has no result, which is a harness error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undecided: Option<String>,
 }
 
 impl Verdict {
-    fn new(id: &str, promise: &str) -> Self {
+    fn new(id: &str, name: &str, promise: &str) -> Self {
         Self {
             id: id.to_owned(),
+            name: name.to_owned(),
             promise: promise.to_owned(),
             checked: 0,
             n_violations: 0,
             violations: Vec::new(),
+            histories: Vec::new(),
             undecided: None,
         }
     }
@@ -71,11 +80,49 @@ impl Verdict {
         self.checked += 1;
     }
 
-    /// Records a violation.
+    /// Records a violation whose evidence has no times.
     fn add_violation(&mut self, description: String) {
+        self.add_violation_with(description, Vec::new);
+    }
+
+    /// Records a violation with the observations that show it.
+    fn add_violation_with(
+        &mut self,
+        description: String,
+        observations: impl FnOnce() -> Vec<TimedEvent>,
+    ) {
         self.n_violations += 1;
         if self.violations.len() < LISTED_MAX {
             self.violations.push(description);
+            self.histories.push(observations());
+        }
+    }
+
+    /// Records a violation that one observation shows.
+    fn add_violation_at(&mut self, at_us: u64, description: String) {
+        self.add_violation_with(description, || {
+            vec![TimedEvent::new(at_us, "the violation is observed")]
+        });
+    }
+
+    /// Records a violation that the framework's events about a task, an offer or itself show.
+    fn add_violation_about(&mut self, history: &History, id: &str, description: String) {
+        self.add_violation_with(description, || narrative::framework_events(history, id));
+    }
+
+    /// Records a crash or a finding.
+    fn add_noticed_violation(&mut self, history: &History, description: &str) {
+        match history.noticed_at_us.get(description) {
+            Some(at_us) => self.add_violation_at(*at_us, description.to_owned()),
+            None => self.add_violation(description.to_owned()),
+        }
+    }
+
+    /// As [`Self::require`], for an observation at this time.
+    fn require_at(&mut self, at_us: u64, holds: bool, description: impl FnOnce() -> String) {
+        self.count_check();
+        if !holds {
+            self.add_violation_at(at_us, description());
         }
     }
 
@@ -85,6 +132,20 @@ impl Verdict {
         if !holds {
             self.add_violation(description());
         }
+    }
+
+    /// Its id and its name.
+    #[must_use]
+    pub fn title(&self) -> String {
+        format!("{} ({})", self.id, self.name)
+    }
+
+    /// The first violations, each with its history.
+    pub fn listed_violations(&self) -> impl Iterator<Item = (&str, &[TimedEvent])> {
+        self.violations.iter().enumerate().map(|(n, violation)| {
+            let events = self.histories.get(n).map(Vec::as_slice);
+            (violation.as_str(), events.unwrap_or_default())
+        })
     }
 
     /// Whether it was tested and not violated.
@@ -124,6 +185,12 @@ pub fn check_all(history: &History) -> Vec<Verdict> {
     verdicts.extend(services::check(history));
     verdicts.extend(jobs::check(history));
     verdicts.extend(history.stateful.iter().flat_map(check_stateful));
+    for events in verdicts
+        .iter_mut()
+        .flat_map(|verdict| &mut verdict.histories)
+    {
+        *events = narrative::with_context(history, std::mem::take(events));
+    }
     verdicts
 }
 
@@ -134,6 +201,19 @@ pub(crate) mod fixtures {
         FrameworkEvent, FrameworkEventKind, History, Operation, OperationOutcome, RegisterCall,
         SampleContent, StateSample,
     };
+    use crate::phases::FaultPhase;
+    use crate::scenario::Nemesis;
+
+    pub(crate) fn phase(step: usize, at_ms: u64, promised_since_ms: Option<u64>) -> FaultPhase {
+        FaultPhase {
+            at_us: at_ms * 1000,
+            step,
+            nemesis: Nemesis::LeaderKill,
+            description: "a fault".to_owned(),
+            in_force: vec![Nemesis::LeaderKill],
+            promised_since_us: promised_since_ms.map(|ms| ms * 1000),
+        }
+    }
 
     pub(crate) fn operation(
         from_us: u64,

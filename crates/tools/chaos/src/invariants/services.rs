@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Verdict;
 use crate::app_history::{App, AppRead};
 use crate::history::History;
+use crate::narrative::TimedEvent;
 
 /// Checks all six; returns no verdicts for a run without apps.
 pub(super) fn check(history: &History) -> Vec<Verdict> {
@@ -30,9 +31,33 @@ fn reads(app: &App) -> impl Iterator<Item = (usize, &AppRead)> {
     all.flat_map(|(revision, deployment)| deployment.reads.iter().map(move |read| (revision, read)))
 }
 
+impl Verdict {
+    /// As [`Self::require`], for an observation during the deployment of a revision.
+    fn require_during(
+        &mut self,
+        app: &App,
+        revision: usize,
+        holds: bool,
+        description: impl FnOnce() -> String,
+    ) {
+        self.count_check();
+        if !holds {
+            self.add_violation_with(description(), || {
+                let this_and_next = app.deployments.iter().enumerate().skip(revision).take(2);
+                let events = this_and_next.map(|(n, deployment)| {
+                    let text = format!("revision {n} of {} is acknowledged", app.id);
+                    TimedEvent::new(deployment.from_us, text)
+                });
+                events.collect()
+            });
+        }
+    }
+}
+
 fn check_healthy_capacity(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "S1",
+        "deployments keep enough healthy instances",
         "A deployment never takes the healthy instances below minimumHealthCapacity",
     );
     // Nothing is checked if an agent was marked gone, since that may reduce the healthy instances.
@@ -44,7 +69,7 @@ fn check_healthy_capacity(history: &History) -> Verdict {
         let min = app.healthy_min;
         // Revision 0 creates the app, so it begins without healthy instances.
         for (revision, read) in reads(app).filter(|(revision, _)| *revision > 0) {
-            verdict.require(read.healthy >= min, || {
+            verdict.require_during(app, revision, read.healthy >= min, || {
                 format!(
                     "{id}, revision {revision}: {} healthy, not {min}",
                     read.healthy
@@ -75,13 +100,14 @@ fn check_healthy_capacity(history: &History) -> Verdict {
 fn check_instance_limit(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "S2",
+        "deployments start no extra instances",
         "No instance starts twice, and there are never more than maximumOverCapacity allows",
     );
     for app in &history.apps {
         let id = &app.id;
         let max = app.instances_max;
         for (revision, read) in reads(app) {
-            verdict.require(read.instances <= max, || {
+            verdict.require_during(app, revision, read.instances <= max, || {
                 format!(
                     "{id}, revision {revision}: {} instances, over {max}",
                     read.instances
@@ -98,10 +124,14 @@ fn check_instance_limit(history: &History) -> Verdict {
 }
 
 fn check_revisions_kept(history: &History) -> Verdict {
-    let mut verdict = Verdict::new("S3", "No app and no acknowledged change of it is forgotten");
+    let mut verdict = Verdict::new(
+        "S3",
+        "no change of an app is forgotten",
+        "No app and no acknowledged change of it is forgotten",
+    );
     for app in &history.apps {
         for (revision, read) in reads(app) {
-            verdict.require(read.revision == Some(revision), || {
+            verdict.require_during(app, revision, read.revision == Some(revision), || {
                 format!(
                     "{}: revision {:?} was shown after {revision} was acknowledged",
                     app.id, read.revision
@@ -116,6 +146,7 @@ fn check_revisions_kept(history: &History) -> Verdict {
 fn check_deployments_continue(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "S4",
+        "deployments survive failovers",
         "A new leader finishes the deployments of the one before",
     );
     // In reverse, so that the map keeps the earliest observation of each term.
@@ -140,7 +171,7 @@ fn check_deployments_continue(history: &History) -> Verdict {
             // an aborted run does not wait.
             let holds = history.unrecovered_parts.is_empty()
                 || in_progress.all(|deployment| deployment.has_expected_outcome);
-            verdict.require(holds, || {
+            verdict.require_at(at_us, holds, || {
                 format!("a deployment from before term {term} never finished")
             });
         }
@@ -151,6 +182,7 @@ fn check_deployments_continue(history: &History) -> Verdict {
 fn check_single_instance(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "S5",
+        "a single instance runs once",
         "Two processes of a single-instance app never run together",
     );
     // The process on a lost agent may never write its `stop` line.
@@ -176,6 +208,7 @@ fn check_single_instance(history: &History) -> Verdict {
 fn check_broken_revisions(history: &History) -> Verdict {
     let mut verdict = Verdict::new(
         "S6",
+        "a failing version is not deployed",
         "A version whose instances fail is never reported as deployed",
     );
     for app in &history.apps {
@@ -185,7 +218,7 @@ fn check_broken_revisions(history: &History) -> Verdict {
             .enumerate()
             .filter(|(_, deployment)| deployment.is_broken)
         {
-            verdict.require(!deployment.has_ended, || {
+            verdict.require_during(app, revision, !deployment.has_ended, || {
                 format!("{}: the deployment of revision {revision} ended", app.id)
             });
         }

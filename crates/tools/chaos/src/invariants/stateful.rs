@@ -43,6 +43,7 @@ fn visit_notes(
 fn check_data(history: &StatefulHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "W1",
+        "no data is lost",
         "No volume is lost, and no instance starts on empty or older data",
     );
     visit_notes(history, |event, note, app| {
@@ -93,6 +94,7 @@ fn require_final_volumes(history: &StatefulHistory, verdict: &mut Verdict) {
 fn check_availability(history: &StatefulHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "W2",
+        "serving instances are not stopped",
         "Only outdated or surplus instances are stopped, and never below minimumHealthCapacity",
     );
     visit_notes(history, |event, note, app| {
@@ -124,6 +126,7 @@ fn check_availability(history: &StatefulHistory) -> Verdict {
 fn check_single_instance(history: &StatefulHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "W3",
+        "a single instance runs once across restores",
         "Two processes of a single-instance app never run together, also across partitions and restores",
     );
     visit_notes(history, |event, note, app| {
@@ -140,6 +143,7 @@ fn check_single_instance(history: &StatefulHistory) -> Verdict {
 fn check_holds(history: &StatefulHistory) -> Verdict {
     let mut verdict = Verdict::new(
         "holds",
+        "a restore starts and stops nothing",
         "A restored cluster starts and stops no instance until the operator applies the definitions again",
     );
     let mut state = LedgerState::default();

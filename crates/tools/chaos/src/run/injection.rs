@@ -1,4 +1,4 @@
-//! The first phase of a run: injects the faults of the schedule one after the other, and counts their effects.
+//! The first phase of a run: injects the faults of the schedule, and counts their effects.
 //!
 //! A `Nemesis` is a kind of fault.
 
@@ -17,6 +17,7 @@ use crate::progress::ProgressDisplay;
 use crate::recorder::Recorder;
 use crate::report::{BUCKET_MS, FaultCoverage, InjectedFault};
 use crate::scenario::Nemesis;
+use crate::schedule::Step;
 
 /// Timeout for the first write.
 const FIRST_WRITE_WITHIN: Duration = Duration::from_secs(30);
@@ -34,13 +35,14 @@ pub(super) async fn inject_faults<D: Driver>(
     let begin = Instant::now();
     let end = begin + plan.run_for;
     let mut tick = interval(Duration::from_millis(BUCKET_MS));
-    for (number, step) in plan.schedule.iter().enumerate() {
-        if coverage
-            .get(&step.nemesis)
-            .is_some_and(|counts| counts.unavailable.is_some())
-        {
-            continue;
-        }
+    let steps = plan.schedule.iter().cloned().enumerate();
+    let is_available = |step: &Step| {
+        let counts = coverage.get(&step.nemesis);
+        counts.is_none_or(|counts| counts.unavailable.is_none())
+    };
+    injector.steps = steps.filter(|(_, step)| is_available(step)).collect();
+    // A step that overlaps gets here only if the one before it never began.
+    while let Some((number, step)) = injector.steps.pop_front() {
         let at = begin + Duration::from_millis(step.at_ms);
         if at.max(Instant::now()) >= end {
             // No time is left for this fault, as earlier ones may have overrun. The phase still lasts until `end`.
@@ -56,12 +58,17 @@ pub(super) async fn inject_faults<D: Driver>(
         show_progress_during(sleep_until(at), progress, &mut tick).await;
         // Peak memory is lost when a process dies.
         record_memory(injector.driver, &injector.record);
-        progress.fault_started(step.nemesis.name());
-        let fault =
-            show_progress_during(injector.inject(number, step), progress, &mut tick).await?;
-        progress.fault_ended(&fault);
-        coverage.entry(step.nemesis).or_default().count(&fault);
-        injected.push(fault);
+        let outermost =
+            show_progress_during(injector.inject(number, &step), progress, &mut tick).await;
+        let n_before = injected.len();
+        injected.append(&mut injector.overlapped);
+        let result = outermost.map(|fault| injected.push(fault));
+        for fault in &injected[n_before..] {
+            progress.fault_ended(fault);
+            coverage.entry(fault.nemesis).or_default().count(fault);
+        }
+        injected[n_before..].sort_by_key(|fault| fault.step);
+        result?;
         record_memory(injector.driver, &injector.record);
         let crashes = injector.driver.crashes()?;
         for crash in &crashes {

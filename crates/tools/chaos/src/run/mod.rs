@@ -1,4 +1,4 @@
-//! A run: starts clients, injects the faults one after the other, waits for recovery, and checks the history.
+//! A run: starts clients, injects the faults, waits for recovery, and checks the history.
 //!
 //! A *harness error* is a failure of this tool itself, and says nothing about the cluster. A *finding* is wrong
 //! behaviour of the cluster.
@@ -14,7 +14,7 @@ use std::time::Duration;
 use self::injection::{count_master_kills, empty_coverage, inject_faults, undo_interrupted_fault};
 use self::recovery::wait_for_recovery;
 pub(crate) use self::result::decide_result;
-use self::result::only_time_limits_violated;
+use self::result::{after_failed_commands, only_time_limits_violated};
 use crate::driver::{Driver, Kind};
 use crate::faults::FaultInjector;
 use crate::invariants::check_all;
@@ -62,6 +62,11 @@ pub struct RunPlan {
 
 /// Runs a plan. Errors are in the report.
 pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
+    run_epoch(plan, driver, 0).await
+}
+
+/// Runs the plan of an epoch that begins `offset_us` after the start of the run. Its report counts time from 0.
+pub(crate) async fn run_epoch<D: Driver>(plan: &RunPlan, driver: &mut D, offset_us: u64) -> Report {
     let record = Arc::new(new_recorder(plan, driver));
     let n_masters = record.masters().len() as u64;
     let ledger_dir = driver.ledger_dir();
@@ -73,18 +78,17 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     let workload = &plan.scenario.workload;
     let clients = Clients::start(&record, workload, plan.seed, addresses, ledger_dir.clone());
     let mut coverage = empty_coverage(plan, driver);
-    let mut progress = ProgressDisplay::new(Arc::clone(&record));
+    let mut progress = ProgressDisplay::new(Arc::clone(&record), offset_us);
     let mut injected = Vec::new();
     let mut harness_errors = Vec::new();
 
     let injection = {
-        let mut injector = FaultInjector {
+        let mut injector = FaultInjector::new(
             driver,
-            record: Arc::clone(&record),
-            http: record.http(),
-            program: plan.program.clone(),
-            scratch: plan.scratch.clone(),
-        };
+            Arc::clone(&record),
+            plan.program.clone(),
+            plan.scratch.clone(),
+        );
         inject_faults(
             plan,
             &mut injector,
@@ -96,18 +100,18 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     };
     if let Err(error) = injection {
         progress.print_line(&format!("{error:#}"));
-        record.add_finding_or_harness_error(&error, &mut harness_errors);
+        record.add_error(&error, &mut harness_errors);
         for error in undo_interrupted_fault(driver, &record).await {
-            record.add_finding_or_harness_error(&error, &mut harness_errors);
+            record.add_error(&error, &mut harness_errors);
         }
     }
     let faults_end_us = record.now_us();
 
-    if harness_errors.is_empty() {
+    if harness_errors.is_empty() && record.history().failed_commands.is_empty() {
         progress.print_line("last fault is over; waiting for recovery");
         if let Err(error) = wait_for_recovery(plan, driver, &record, &clients, &mut progress).await
         {
-            harness_errors.push(format!("{error:#}"));
+            record.add_error(&error, &mut harness_errors);
         }
     }
     let has_recovered = record.history().unrecovered_parts.is_empty();
@@ -121,7 +125,7 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     }
     let writes_end_us = record.now_us();
     for error in clients.end().await {
-        record.add_finding_or_harness_error(&error, &mut harness_errors);
+        record.add_error(&error, &mut harness_errors);
     }
     if let Some(dir) = ledger_dir {
         let recorded = record_ledgers(plan, driver, &record, &dir);
@@ -132,7 +136,7 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     progress.close();
 
     let mut history = std::mem::take(&mut *record.history());
-    history.outages = outages::per_fault(&injected, &history, writes_end_us);
+    history.outages = outages::per_fault(&history, writes_end_us);
     let ran_ms = record.now_us() / 1000;
     let verdicts = check_all(&history);
     let kills = count_master_kills(&injected);
@@ -145,6 +149,10 @@ pub async fn run<D: Driver>(plan: &RunPlan, driver: &mut D) -> Report {
     {
         result = RunResult::Inconclusive;
         reasons.push(format!("nothing was lost, and {overload}"));
+    }
+    if !history.failed_commands.is_empty() {
+        (result, reasons) =
+            after_failed_commands(result, reasons, &verdicts, &history.failed_commands);
     }
     let (longest_outage_ms, longest_outage_at_ms) = longest_outage(&history, faults_end_us);
     Report {

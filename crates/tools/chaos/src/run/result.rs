@@ -42,13 +42,13 @@ pub(crate) fn decide_result(
 ) -> (RunResult, Vec<String>) {
     let undecided = verdicts.iter().filter_map(|verdict| {
         let why = verdict.undecided.as_ref()?;
-        Some(format!("{}: {why}", verdict.id))
+        Some(format!("{}: {why}", verdict.title()))
     });
     harness_errors.extend(undecided);
     let summaries: Vec<String> = verdicts
         .iter()
         .filter(|verdict| verdict.n_violations > 0)
-        .map(|verdict| format!("{}: {} violations", verdict.id, verdict.n_violations))
+        .map(|verdict| format!("{}: {} violations", verdict.title(), verdict.n_violations))
         .collect();
     let has_violations = !summaries.is_empty();
     let may_be_caused_by_harness =
@@ -72,6 +72,20 @@ pub(crate) fn decide_result(
     } else {
         (RunResult::Inconclusive, gaps)
     }
+}
+
+/// The result of a run that ended early because commands of the cluster file failed, hung or had no effect. They may
+/// be why time limits were missed, and are why something was not tested.
+pub(super) fn after_failed_commands(
+    result: RunResult,
+    reasons: Vec<String>,
+    verdicts: &[Verdict],
+    failed_commands: &[String],
+) -> (RunResult, Vec<String>) {
+    if result == RunResult::HarnessError || !only_time_limits_violated(verdicts) {
+        return (result, [failed_commands, &reasons].concat());
+    }
+    (RunResult::Inconclusive, failed_commands.to_vec())
 }
 
 /// Describes everything that the run should have tested, and did not.
@@ -111,7 +125,7 @@ fn coverage_gaps(
     }
     for verdict in verdicts {
         if must_be_tested(plan, &verdict.id) && verdict.checked == 0 {
-            gaps.push(format!("{} was not tested", verdict.id));
+            gaps.push(format!("{} was not tested", verdict.title()));
         }
     }
     gaps
@@ -179,6 +193,18 @@ mod tests {
             unavailable: None,
         };
         [(Nemesis::LeaderKill, counts)].into()
+    }
+
+    #[test]
+    fn a_failed_command_excuses_only_a_missed_time_limit() {
+        let failed = ["'end' failed".to_owned()];
+        for (id, expected) in [("I16", RunResult::Inconclusive), ("I10", RunResult::Failed)] {
+            let mut verdicts = passing_verdicts();
+            let violated = verdicts.iter_mut().find(|verdict| verdict.id == id);
+            violated.expect("a promise").n_violations = 1;
+            let after = after_failed_commands(RunResult::Failed, Vec::new(), &verdicts, &failed);
+            assert_eq!(after, (expected, failed.to_vec()));
+        }
     }
 
     #[test]

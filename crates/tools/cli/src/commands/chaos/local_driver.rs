@@ -20,6 +20,7 @@ use regency_chaos::driver::{
 };
 use regency_chaos::finding::ensure_or_finding;
 use regency_chaos::links::Links;
+use regency_chaos::name_server::{NameServer, ResolverFile};
 use regency_chaos::namespaces::NetworkLink;
 use regency_chaos::process::observe;
 use regency_chaos::run::RunPlan;
@@ -86,7 +87,11 @@ pub(super) struct LocalDriver {
 
 impl LocalDriver {
     /// Starts the cluster, and waits until a leader serves with all agents.
-    pub(super) async fn start(plan: &RunPlan, logs: &LogFlags) -> anyhow::Result<Self> {
+    pub(super) async fn start(
+        plan: &RunPlan,
+        logs: &LogFlags,
+        resolver: Option<anyhow::Result<ResolverFile>>,
+    ) -> anyhow::Result<Self> {
         let n_masters = plan.scenario.masters;
         anyhow::ensure!(
             (1..SLOTS).contains(&n_masters),
@@ -98,7 +103,7 @@ impl LocalDriver {
         let mut master_flags = master_flags(plan);
         let agent_proxies = AgentProxies::for_plan(plan, SLOTS).await?;
         master_flags.extend(agent_proxies.master_flags(&plan.master_flags));
-        let networks = Networks::for_plan(plan, SLOTS);
+        let networks = Networks::for_plan(plan, SLOTS, resolver);
         let mut raft_proxies = Vec::new();
         if plan.scenario.needs_link_proxies() {
             for slot in 1..=n_masters {
@@ -110,6 +115,7 @@ impl LocalDriver {
             agents: plan.scenario.agents,
             spare_masters: SLOTS - n_masters,
             master_flags,
+            master_names: networks.master_names.clone(),
             netns: networks.netns(),
             raft_proxies: raft_proxies.iter().map(|(_, port)| *port).collect(),
             agent_proxies: agent_proxies.ports(),
@@ -373,9 +379,10 @@ impl Driver for LocalDriver {
     fn members(&self) -> Vec<MemberAddress> {
         let masters = self.cluster.masters.iter();
         let all = masters.chain(&self.cluster.agents);
-        all.map(|process| MemberAddress {
-            member: chaos_member(process.kind, process.id),
-            http: process.http.clone(),
+        all.map(|process| {
+            let member = chaos_member(process.kind, process.id);
+            let http = self.networks.advertised(member, &process.http);
+            MemberAddress { member, http }
         })
         .collect()
     }
@@ -402,8 +409,7 @@ impl Driver for LocalDriver {
                 Some("needs --old-program".to_owned())
             }
             _ if nemesis.needs_faulty_disks() => self.disks.unavailable_reason.clone(),
-            _ if nemesis.needs_namespaces() => self.networks.unavailable_reason.clone(),
-            _ => None,
+            _ => self.networks.unavailable.get(&nemesis).cloned(),
         }
     }
 
@@ -471,6 +477,10 @@ impl Driver for LocalDriver {
 
     fn links(&self) -> Option<&Arc<Links>> {
         self.master_links.as_ref()
+    }
+
+    fn name_server(&self) -> Option<&NameServer> {
+        self.networks.name_server.as_ref()
     }
 
     fn agent_links(&self) -> Option<&Arc<Links>> {

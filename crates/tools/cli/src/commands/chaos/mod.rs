@@ -11,6 +11,7 @@ mod disks;
 mod local_driver;
 mod networks;
 mod programs;
+mod summary;
 
 use std::io::Write;
 use std::panic::AssertUnwindSafe;
@@ -24,7 +25,7 @@ use regency_chaos::command_driver::CommandDriver;
 use regency_chaos::driver::Driver;
 use regency_chaos::epochs;
 use regency_chaos::html_report::render_html;
-use regency_chaos::outages::summarize;
+use regency_chaos::name_server::ResolverFile;
 use regency_chaos::report::{OldRelease, Report, RunResult};
 use regency_chaos::run::{self as chaos, RunPlan};
 use regency_chaos::scenario::{Nemesis, Scenario};
@@ -35,6 +36,7 @@ use regency_runtime::{stop_signal, text};
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::local_driver::LocalDriver;
+use self::summary::print_summary;
 use super::table::table;
 use crate::LogFlags;
 
@@ -279,11 +281,14 @@ fn run_and_report(
         None => chaos::LOCAL,
     };
     let plan = build_plan(program, dir.path().to_owned(), driver);
+    // The threads of the runtime must start after this, to be in its mount namespace.
+    let has_name_server = driver == chaos::LOCAL && plan.scenario.has(Nemesis::SilentNameServers);
+    let resolver = has_name_server.then(|| ResolverFile::mount(dir.path()));
     let report = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("cannot start the runtime")?
-        .block_on(run_plan(&flags, &plan, logs));
+        .block_on(run_plan(&flags, &plan, logs, resolver));
     let report = report.with_context(|| format!("logs are in {}", dir.path().display()))?;
     write_reports(&flags, &report)?;
     print_summary(&report)?;
@@ -299,7 +304,12 @@ fn run_and_report(
     Ok(ExitCode::from(report.result.exit_status()))
 }
 
-async fn run_plan(flags: &CommonFlags, plan: &RunPlan, logs: &LogFlags) -> anyhow::Result<Report> {
+async fn run_plan(
+    flags: &CommonFlags,
+    plan: &RunPlan,
+    logs: &LogFlags,
+    resolver: Option<anyhow::Result<ResolverFile>>,
+) -> anyhow::Result<Report> {
     writeln!(
         std::io::stdout(),
         "scenario {}, seed {}, {} faults in {}",
@@ -320,7 +330,7 @@ async fn run_plan(flags: &CommonFlags, plan: &RunPlan, logs: &LogFlags) -> anyho
             report
         }
         None => {
-            let mut driver = LocalDriver::start(plan, logs).await?;
+            let mut driver = LocalDriver::start(plan, logs, resolver).await?;
             let report = until_interrupted(plan, &mut driver).await;
             let stopped = driver.stop().await;
             let report = report?;
@@ -348,12 +358,12 @@ async fn interrupted() -> anyhow::Result<String> {
     }
 }
 
-/// Restarts and resumes all members that the run killed or froze.
+/// Ends the faults that the run began, and restarts and resumes all members that it killed or froze.
 async fn undo_faults(driver: &mut CommandDriver) -> anyhow::Result<()> {
     let errors = tokio::select! {
         errors = driver.restore() => errors,
         signal = interrupted() => {
-            anyhow::bail!("interrupted by {} while members were being restarted; check them", signal?)
+            anyhow::bail!("interrupted by {} while faults were being ended; check the members and their machines", signal?)
         }
     };
     let errors: Vec<String> = errors.iter().map(|error| format!("{error:#}")).collect();
@@ -370,57 +380,6 @@ fn write_reports(flags: &CommonFlags, report: &Report) -> anyhow::Result<()> {
     }
     if let Some(path) = &flags.json {
         write(path, serde_json::to_string(report)?)?;
-    }
-    Ok(())
-}
-
-fn print_summary(report: &Report) -> anyhow::Result<()> {
-    let mut out = std::io::stdout().lock();
-    writeln!(out)?;
-    for (nemesis, coverage) in &report.coverage {
-        let name = nemesis.name();
-        match &coverage.unavailable {
-            Some(reason) => writeln!(out, "{name:30} not available: {reason}")?,
-            None => writeln!(
-                out,
-                "{name:30} took effect {} of {} times",
-                coverage.struck, coverage.tried
-            )?,
-        }
-    }
-    if report.kills > 0 {
-        writeln!(out, "\nmasters killed with kill -9: {}", report.kills)?;
-    }
-    writeln!(out)?;
-    for verdict in &report.verdicts {
-        let outcome = if let Some(reason) = &verdict.undecided {
-            format!("UNDECIDED: {reason}")
-        } else if verdict.n_violations > 0 {
-            format!("VIOLATED {} times", verdict.n_violations)
-        } else if verdict.checked == 0 {
-            "not tested".to_owned()
-        } else {
-            format!("held ({} checks)", verdict.checked)
-        };
-        writeln!(out, "{:16} {outcome}", verdict.id)?;
-        for violation in &verdict.violations {
-            writeln!(out, "    {violation}")?;
-        }
-    }
-    writeln!(
-        out,
-        "\nlongest write outage: {} ms",
-        report.longest_outage_ms
-    )?;
-    if let Some(spread) = summarize(report.history.outages.iter()) {
-        writeln!(out, "write outage for each fault: {spread}")?;
-    }
-    if report.old.is_some() {
-        writeln!(out, "{}", report.terms_led_text())?;
-    }
-    writeln!(out, "{}", report.result.name())?;
-    for reason in &report.reasons {
-        writeln!(out, "    {reason}")?;
     }
     Ok(())
 }

@@ -151,6 +151,16 @@ fn start_external_cluster(dir: &Path) -> (ExternalCluster, String) {
     (own, file)
 }
 
+/// A `cable-pull` for the cluster file, which needs no root: it stops the process.
+fn freezing_fault(dir: &Path) -> String {
+    let pid = format!("$(cat {}/master-$MASTER.pid)", dir.display());
+    let marker = format!("{}/pulled-$MASTER", dir.display());
+    format!(
+        "[[fault]]\nkinds = ['cable-pull']\nbegin = 'touch {marker}; kill -STOP {pid}'\n\
+         end = 'kill -CONT {pid}; rm {marker}'\nstate = '[ -e {marker} ] && echo on || echo off'\n"
+    )
+}
+
 /// Whether all processes of the cluster are running.
 fn all_run(dir: &Path) -> bool {
     let files = std::fs::read_dir(dir).expect("a directory");
@@ -170,8 +180,8 @@ fn an_interrupted_run_leaves_no_process_dead_or_frozen() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_own, file) = start_external_cluster(dir.path());
     let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
-    std::fs::write(path("cluster.toml"), &file).expect("a file");
-    for kind in ["majority-kill", "leader-freeze"] {
+    std::fs::write(path("cluster.toml"), file + &freezing_fault(dir.path())).expect("a file");
+    for kind in ["majority-kill", "leader-freeze", "cable-pull"] {
         let scenario = format!(
             "name = \"own\"\nabout = \"for long\"\nfirst_after = \"0s\"\n\
              [[nemesis]]\nkind = \"{kind}\"\nlasts = [\"50s\", \"50s\"]\n"
@@ -202,9 +212,11 @@ fn faults_are_injected_into_an_external_cluster_by_shell_commands() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_own, file) = start_external_cluster(dir.path());
     let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
+    let file = file + &freezing_fault(dir.path());
     std::fs::write(path("cluster.toml"), &file).expect("a file");
     let scenario = "name = \"own\"\nabout = \"by commands\"\nbetween = [\"500ms\", \"1s\"]\n\
-        first_after = \"1s\"\ndemand = [\"any-kill\", \"leader-freeze\"]\n\
+        first_after = \"1s\"\ndemand = [\"any-kill\", \"leader-freeze\", \"cable-pull\"]\n\
+        [[nemesis]]\nkind = \"cable-pull\"\nlasts = [\"100ms\", \"1s\"]\n\
         [[nemesis]]\nkind = \"any-kill\"\nlasts = [\"100ms\", \"1s\"]\n\
         [[nemesis]]\nkind = \"leader-freeze\"\nlasts = [\"1s\", \"2s\"]\n\
         [[nemesis]]\nkind = \"bit-flip\"\n";
@@ -224,11 +236,86 @@ fn faults_are_injected_into_an_external_cluster_by_shell_commands() {
     assert_eq!(output.status.code(), Some(0), "{file}\n{printed_text}");
     let report = read(&dir.path().join("report.json"));
     assert_eq!(report.driver, "command");
-    for nemesis in [Nemesis::AnyKill, Nemesis::LeaderFreeze] {
+    for nemesis in [Nemesis::AnyKill, Nemesis::LeaderFreeze, Nemesis::CablePull] {
         assert!(report.coverage[&nemesis].struck > 0, "{printed_text}");
     }
     assert!(
         report.coverage[&Nemesis::BitFlip].unavailable.is_some(),
         "{printed_text}"
     );
+}
+
+#[test]
+fn a_command_that_fails_hangs_or_has_no_effect_makes_the_run_inconclusive() {
+    let _turn = lock_cluster();
+    let dir = tempfile::tempdir().expect("a directory");
+    let (_own, members) = start_external_cluster(dir.path());
+    let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
+    let scenario = "name = 'own'\nabout = 'by commands'\nfirst_after = '0s'\n\
+        [workload]\ntasks = false\nvisitors = 0\n\
+        [[nemesis]]\nkind = 'cable-pull'\nlasts = ['0s', '0s']\n";
+    std::fs::write(path("scenario.toml"), scenario).expect("a file");
+    let marker = path("marker");
+    for (timeout_secs, rest, expected) in [
+        (30, "exit 7", "failed (exit status: 7)"),
+        (1, "sleep 600", "timed out after 1s"),
+        (30, "true", "had no effect: master"),
+    ] {
+        let begin = format!("touch {marker}; {rest}");
+        let file = format!(
+            "command_timeout_secs = {timeout_secs}\n{members}[[fault]]\nkinds = ['cable-pull']\nbegin = '{begin}'\n\
+             end = 'rm {marker}'\nstate = '[ -e {marker} ] && echo on || echo off'\n"
+        );
+        std::fs::write(path("cluster.toml"), file).expect("a file");
+        let output = chaos(&[
+            "run",
+            "--scenario",
+            &path("scenario.toml"),
+            "--cluster",
+            &path("cluster.toml"),
+        ]);
+        let printed_text = format!("{}{}", text(&output.stdout), text(&output.stderr));
+        assert_eq!(output.status.code(), Some(3), "{printed_text}");
+        let (_, reasons) = printed_text.split_once("INCONCLUSIVE").expect("a result");
+        assert!(
+            reasons.contains(&format!("'begin' of cable-pull {expected}")),
+            "{printed_text}"
+        );
+        assert!(reasons.contains(&begin), "{printed_text}");
+        assert!(!Path::new(&marker).exists(), "the fault was not ended");
+    }
+}
+
+#[test]
+fn masters_that_do_not_replace_a_frozen_leader_in_time_violate_i16() {
+    let _turn = lock_cluster();
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
+    // The fault alone is far shorter than the limit.
+    let scenario = "name = 'short'\nabout = 'a pause'\nagents = 0\nfirst_after = '0s'\nbetween = ['1m', '1m']\n\
+        write_within = '1s'\n[workload]\ntasks = false\nvisitors = 0\n\
+        [[nemesis]]\nkind = 'leader-freeze'\nlasts = ['10ms', '10ms']\n";
+    std::fs::write(path("scenario.toml"), scenario).expect("a file");
+    let output = chaos(&[
+        "run",
+        "--scenario",
+        &path("scenario.toml"),
+        "--for=1s",
+        "--master-flag=--heartbeat-interval=1secs",
+        "--master-flag=--election-timeout-min=25secs",
+        "--master-flag=--election-timeout-max=35secs",
+    ]);
+    let printed_text = format!("{}{}", text(&output.stdout), text(&output.stderr));
+    // On a busy machine a missed time limit is inconclusive.
+    assert!(
+        matches!(output.status.code(), Some(1 | 3)),
+        "{printed_text}"
+    );
+    for part in [
+        "violated: I16 (a sound majority writes)",
+        " s  leader-freeze begins: SIGSTOP of master",
+        " s  the limit of 1000 ms passes",
+    ] {
+        assert!(printed_text.contains(part), "{part}: {printed_text}");
+    }
 }
