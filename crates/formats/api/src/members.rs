@@ -82,8 +82,10 @@ pub struct Member {
     /// The snapshot that is being sent to it.
     pub snapshot_sending: Option<SnapshotTransfer>,
     /// Ids of the members that did not answer its last probe. Releases up to 0.4.0 do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreached: Option<Vec<u64>>,
     /// The zone of its `--domain`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
 }
 
