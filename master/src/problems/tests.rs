@@ -99,6 +99,7 @@ fn each_alert_has_its_kind_of_problem_with_the_same_severity() {
         include_str!("../../../crates/core/services/src/problems.rs"),
         include_str!("../../../crates/core/scaling/src/problems.rs"),
         include_str!("replication.rs"),
+        include_str!("topology.rs"),
         include_str!("../../../crates/core/services/src/discovery/mod.rs"),
         include_str!("../leader/notices.rs"),
     ]
