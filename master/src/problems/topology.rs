@@ -35,7 +35,7 @@ impl Topology {
     /// The problem of a leader whose round trip to a majority exceeds `tolerated`, and far exceeds that of another
     /// voter.
     pub(super) fn slow_leader(&self, leader: NodeId, tolerated: Duration) -> Option<Problem> {
-        let round_trip = |place: &VoterPlace| place.report.as_ref()?.round_trip_to_majority;
+        let round_trip = |place| self.round_trip_to_majority(place);
         let own = round_trip(self.0.get(&leader)?)?;
         let writing = self.0.iter().filter(|(_, place)| place.is_writing);
         let (best, node) = writing
@@ -50,6 +50,18 @@ impl Topology {
             );
             problem(ProblemArea::Masters, "leader-slow", master_subject(leader), message)
         })
+    }
+
+    /// The time in which enough other voters answer one for a commit. Learners do not count.
+    fn round_trip_to_majority(&self, place: &VoterPlace) -> Option<Duration> {
+        let is_writing = |node| self.0.get(node).is_some_and(|other| other.is_writing);
+        let all = place.report.as_ref()?.round_trips.iter();
+        let mut round_trips: Vec<Duration> = all
+            .filter_map(|(node, round_trip)| is_writing(node).then_some(*round_trip))
+            .collect();
+        round_trips.sort_unstable();
+        let n_others_needed = quorum(self.0.len()) - 1;
+        round_trips.get(n_others_needed.checked_sub(1)?).copied()
     }
 
     /// Sentences for the health report. None of them makes the cluster unhealthy.
@@ -115,19 +127,31 @@ mod tests {
 
     #[test]
     fn a_leader_is_slow_only_beside_a_much_faster_voter() {
-        let slow_leader = |round_trips_ms: [u64; 3]| {
-            let voters = topology(&round_trips_ms, |ms| {
+        // The masters stand on a line, at these distances in milliseconds. The first three vote.
+        let slow_leader = |positions: &[u64]| {
+            let voters = topology(&positions[..3], |own| {
+                let others = (1..)
+                    .map(NodeId)
+                    .zip(positions)
+                    .filter(|(_, it)| *it != own);
+                let round_trips =
+                    others.map(|(node, it)| (node, Duration::from_millis(it.abs_diff(*own))));
                 sound(MemberReport {
-                    round_trip_to_majority: Some(Duration::from_millis(*ms)),
+                    round_trips: round_trips.collect(),
                     ..MemberReport::default()
                 })
             });
             voters.slow_leader(NodeId(1), Duration::from_millis(150))
         };
-        assert_eq!(slow_leader([100, 1, 1]), None);
-        assert_eq!(slow_leader([800, 300, 400]), None);
-        let message = slow_leader([800, 2, 1]).expect("far away").message;
-        assert!(message.ends_with("transfer-leader 3'"), "{message}");
+        assert_eq!(slow_leader(&[0, 100, 101]), None);
+        assert_eq!(slow_leader(&[0, 800, 1100]), None);
+        assert_eq!(
+            slow_leader(&[0, 1, 200, 201, 202]),
+            None,
+            "learners commit nothing"
+        );
+        let message = slow_leader(&[0, 800, 801]).expect("far away").message;
+        assert!(message.ends_with("transfer-leader 2'"), "{message}");
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod stretch;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -121,9 +122,9 @@ impl AdaptiveTiming {
         self.for_log_syncs().stall_max()
     }
 
-    /// Returns the median round trip within which a majority answers this master.
-    pub(crate) fn round_trip_to_majority(&self) -> Option<Duration> {
-        self.lock().round_trips.median_to_majority()
+    /// Returns the median round trip to each member that has answered often enough.
+    pub(crate) fn round_trips(&self) -> BTreeMap<NodeId, Duration> {
+        self.lock().round_trips.medians().collect()
     }
 
     /// See [`Timing::silence_timeout`].

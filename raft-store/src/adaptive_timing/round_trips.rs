@@ -24,12 +24,19 @@ impl RoundTrips {
 
     /// Returns the median round trip within which half of the peers respond. They form a majority with this master.
     pub(super) fn median_to_majority(&self) -> Option<Duration> {
-        let peer_medians = self
+        lower_median(self.medians().map(|(_, median)| median))
+    }
+
+    /// Returns the median round trip to each peer that has one.
+    pub(super) fn medians(&self) -> impl Iterator<Item = (NodeId, Duration)> {
+        let measured = self
             .0
-            .values()
-            .filter(|samples| samples.len() >= SAMPLES_MIN)
-            .filter_map(|samples| lower_median(samples.iter().map(|(_, round_trip)| *round_trip)));
-        lower_median(peer_medians)
+            .iter()
+            .filter(|(_, samples)| samples.len() >= SAMPLES_MIN);
+        measured.filter_map(|(peer, samples)| {
+            let median = lower_median(samples.iter().map(|(_, round_trip)| *round_trip))?;
+            Some((*peer, median))
+        })
     }
 }
 

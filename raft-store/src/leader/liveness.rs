@@ -55,8 +55,12 @@ impl LeaderLiveness {
 
     /// Forgets the term: this master does not lead others.
     pub(super) fn reset(&mut self) {
-        self.term = None;
-        self.peers.contact_gate.set(None);
+        if let Some((vote, _)) = self.term.take() {
+            // openraft cancels no heartbeat, so those that wait at the gate must pass. They stay marked.
+            self.peers
+                .contact_gate
+                .set(vote, ContactPhase::SeekingMajority);
+        }
         self.peers.progress.clear();
     }
 
@@ -94,8 +98,7 @@ impl LeaderLiveness {
             self.note_gave_way(core, stall_of_majority);
         }
         self.term = Some((core.vote, state));
-        let phase = (core.vote, state.phase());
-        self.peers.contact_gate.set(Some(phase));
+        self.peers.contact_gate.set(core.vote, state.phase());
     }
 
     /// The other voters that answer this leader or one of its followers, and are not known to be unable to store.
@@ -120,7 +123,12 @@ impl LeaderLiveness {
             let log_write = report(*node).map_or(Duration::ZERO, |report| report.log_write);
             log_write <= timing.election_max && !self.peer_statuses.is_disk_full(*node)
         };
-        let successors = others().filter(is_running).filter(can_store);
+        // An earlier release may only seem stalled: it hides a busy disk, and up to 0.3 a large entry that is arriving.
+        let is_judged = |node: &NodeId| !self.peer_statuses.makes_no_reports(*node);
+        let successors = others()
+            .filter(is_running)
+            .filter(can_store)
+            .filter(is_judged);
         successors.map(|node| node.0).collect()
     }
 

@@ -223,10 +223,11 @@ impl PeerProbe {
         let peers = &self.networks.peers;
         let sent_at = Instant::now();
         let response = identify(peers, self.own, address, PROBE_TIMEOUT).await;
-        let response = response.inspect_err(|_| peers.note_verification(address, false))?;
+        let response =
+            response.inspect_err(|_| peers.note_verification(address, member.node, false))?;
         peers.directories.note_response(member.node, &response);
         let verified = verify_responder(member, &response);
-        peers.note_verification(address, verified.is_ok());
+        peers.note_verification(address, member.node, verified.is_ok());
         verified.inspect_err(|_| peers.drop_misdirected_channels(address, member.node))?;
         self.record_round_trip(member.node, address, sent_at.elapsed());
         Ok(response)

@@ -157,12 +157,18 @@ impl PeerStatuses {
         self.recent_status(node)?.member_report
     }
 
+    /// Whether another member is known to run a release that makes no reports.
+    pub(crate) fn makes_no_reports(&self, node: NodeId) -> bool {
+        self.recent_status(node)
+            .is_some_and(|status| status.member_report.is_none())
+    }
+
     /// Returns this master's report.
     pub(crate) fn own_member_report(&self, vitals: &Vitals) -> MemberReport {
         let missed = self.missed.read().unwrap_or_else(PoisonError::into_inner);
         MemberReport {
             unreached: missed.keys().copied().collect(),
-            round_trip_to_majority: vitals.timing().round_trip_to_majority(),
+            round_trips: vitals.timing().round_trips(),
             log_write: vitals.disk_stall(),
         }
     }

@@ -33,8 +33,9 @@ pub(crate) struct ContactGate {
 }
 
 impl ContactGate {
-    /// Sets the phase, with the vote by which this master leads; `None` if it does not lead.
-    pub(crate) fn set(&self, phase: Option<(Vote, ContactPhase)>) {
+    /// Sets the phase for the vote by which this master leads, or last led.
+    pub(crate) fn set(&self, vote: Vote, phase: ContactPhase) {
+        let phase = Some((vote, phase));
         self.phase
             .send_if_modified(|current| std::mem::replace(current, phase) != phase);
     }
@@ -111,13 +112,13 @@ mod tests {
     fn a_silence_holds_back_only_the_messages_of_its_own_term() {
         let gate = ContactGate::default();
         let vote = Vote::new_committed(3, 1);
-        gate.set(Some((vote, ContactPhase::Silent)));
+        gate.set(vote, ContactPhase::Silent);
         assert!(gate.passage(Vote::new_committed(4, 1)).is_open());
 
         let mut passage = gate.passage(vote);
         let mut waiting = Box::pin(passage.wait_until_open());
         assert_eq!((&mut waiting).now_or_never(), None);
-        gate.set(Some((vote, ContactPhase::SeekingMajority)));
+        gate.set(vote, ContactPhase::SeekingMajority);
         assert_eq!(waiting.now_or_never(), Some(()));
         assert!(passage.has_stepped_down());
     }

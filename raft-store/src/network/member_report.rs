@@ -1,6 +1,6 @@
 //! The report of a master on its links and its disk, which no other master can observe.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use regency_rpc::proto::regency::raft::v1 as proto;
@@ -11,8 +11,8 @@ use regency_types::NodeId;
 pub struct MemberReport {
     /// The members that did not answer its last probe.
     pub unreached: BTreeSet<NodeId>,
-    /// The median round trip within which a majority answers it; `None` until it is measured.
-    pub round_trip_to_majority: Option<Duration>,
+    /// Its median round trip to each member that has answered often enough.
+    pub round_trips: BTreeMap<NodeId, Duration>,
     /// The age of its unfinished write of the log; zero if there is none.
     pub log_write: Duration,
 }
@@ -21,7 +21,11 @@ impl MemberReport {
     pub(crate) fn from_proto(report: &proto::MemberReport) -> Self {
         Self {
             unreached: report.unreached.iter().copied().map(NodeId).collect(),
-            round_trip_to_majority: report.round_trip_to_majority_us.map(Duration::from_micros),
+            round_trips: report
+                .round_trips
+                .iter()
+                .map(|it| (NodeId(it.node_id), Duration::from_micros(it.median_us)))
+                .collect(),
             log_write: Duration::from_micros(report.log_write_us),
         }
     }
@@ -30,7 +34,14 @@ impl MemberReport {
         let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         proto::MemberReport {
             unreached: self.unreached.iter().map(|node| node.0).collect(),
-            round_trip_to_majority_us: self.round_trip_to_majority.map(us),
+            round_trips: self
+                .round_trips
+                .iter()
+                .map(|(node, median)| proto::RoundTrip {
+                    node_id: node.0,
+                    median_us: us(*median),
+                })
+                .collect(),
             log_write_us: us(self.log_write),
         }
     }

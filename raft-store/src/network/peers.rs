@@ -144,10 +144,11 @@ impl Peers {
         *lock(&self.names) = kept.collect();
     }
 
-    /// Records whether the expected member answered at `address`.
-    pub(crate) fn note_verification(&self, address: &str, is_right_member: bool) {
-        if let Some(name) = lock(&self.names).get(address) {
-            name.note_verification(is_right_member);
+    /// Records whether `node` answered at `address`. If the name now leads to another machine, its channels follow.
+    pub(crate) fn note_verification(&self, address: &str, node: NodeId, is_right_member: bool) {
+        let name = lock(&self.names).get(address).cloned();
+        if name.is_some_and(|name| name.note_verification(is_right_member)) {
+            self.drop_misdirected_channels(address, node);
         }
     }
 
@@ -283,7 +284,7 @@ impl Peers {
             .remove(&ChannelKey::new(address, None, ChannelPurpose::Control));
     }
 
-    /// Drops the channels that lead to another master than `node`, so that the next ones follow the name in `address`.
+    /// Drops the channels that may lead to another master than `node`, so that the next ones follow the name in `address`.
     pub(crate) fn drop_misdirected_channels(&self, address: &str, node: NodeId) {
         self.lock()
             .retain(|key, _| key.address != address || key.node.is_some_and(|other| other != node));

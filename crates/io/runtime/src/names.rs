@@ -38,6 +38,8 @@ struct NameRecord {
     connected: Option<SocketAddr>,
     /// The address at which the right peer answers, whatever name servers say.
     verified: Option<SocketAddr>,
+    /// The same, but kept while the peer does not answer.
+    last_verified: Option<SocketAddr>,
     running_since: Option<Instant>,
     last_lookup: Option<FinishedLookup>,
 }
@@ -111,15 +113,22 @@ fn name_and_port(address: &str) -> Option<(&str, u16)> {
 
 impl KeptName {
     /// Records whether the right peer answered on a connection to this name, and looks it up again if that is due.
-    pub fn note_verification(self: &Arc<Self>, is_right_peer: bool) {
+    /// Returns whether the peer has moved: older connections may then lead to whoever has its former address.
+    pub fn note_verification(self: &Arc<Self>, is_right_peer: bool) -> bool {
+        let mut has_moved = false;
         self.record.send_modify(|record| {
             record.verified = record.connected.filter(|_| is_right_peer);
+            if let Some(verified) = record.verified {
+                let former = record.last_verified.replace(verified);
+                has_moved = former.is_some_and(|former| former != verified);
+            }
         });
         self.look_up_if_older_than(if is_right_peer {
             LOOKUP_INTERVAL
         } else {
             LOOKUP_INTERVAL_UNVERIFIED
         });
+        has_moved
     }
 
     /// A sentence on the lookups of this name, if they fail or are slow.
@@ -232,10 +241,12 @@ mod tests {
         let name = keep_with("two.test:1", |_| Ok(vec![socket(2, 0)])).expect("a name");
         let addresses = || async { resolve("two.test:7").await.expect("known") };
         note_connected("two.test:7", socket(1, 7));
-        name.note_verification(true);
+        assert!(!name.note_verification(true));
         assert_eq!(addresses().await, [socket(1, 7), socket(2, 7)]);
         name.note_verification(false);
         assert_eq!(addresses().await, [socket(2, 7)]);
+        note_connected("two.test:7", socket(2, 7));
+        assert!(name.note_verification(true), "it has moved");
     }
 
     #[tokio::test]
