@@ -15,7 +15,7 @@ use regency_types::NodeId;
 use tokio::sync::Mutex;
 
 use super::evidence::FailureEvidence;
-use super::pre_vote::would_win;
+use super::pre_vote::{PreVoteOutcome, run_pre_vote};
 use crate::network::PeerNetworks;
 use crate::state::Raft;
 use crate::types::{MemberInfo, Vote};
@@ -171,13 +171,14 @@ impl FastCampaign {
     /// Whether the other voters, besides the lost leader, would elect this master.
     async fn would_win(&self, leader: &FollowedLeader) -> bool {
         let timeout = self.networks.timing.for_log_syncs().probe_timeout();
-        would_win(
+        let outcome = run_pre_vote(
             &self.raft,
             &self.networks,
             leader.vote,
             Some(leader.node),
             timeout,
-        )
-        .await
+        );
+        // A later term is now most likely that of a candidate whose request is on its way.
+        outcome.await == PreVoteOutcome::Won
     }
 }

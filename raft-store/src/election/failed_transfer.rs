@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use openraft::raft::TransferLeaderRequest;
 
-use super::pre_vote::would_win;
+use super::pre_vote::{PreVoteOutcome, run_pre_vote};
 use crate::network::PeerNetworks;
 use crate::state::Raft;
 use crate::types::Vote;
@@ -43,7 +43,8 @@ impl TransferWait {
         let raft = raft.clone();
         let networks = networks.clone();
         regency_runtime::spawn(async move {
-            if would_win(&raft, &networks, vote, None, ceiling.election_min).await {
+            let outcome = run_pre_vote(&raft, &networks, vote, None, ceiling.election_min);
+            if outcome.await != PreVoteOutcome::Lost {
                 // A leader ignores the trigger for an election, but not a transfer to itself. That fails only if the
                 // term is over or the core has stopped.
                 let to_itself = TransferLeaderRequest::new(vote, vote.leader_id.voted_for, None);

@@ -12,27 +12,37 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::VoteRequest;
 use regency_types::NodeId;
 
-use crate::network::{PeerNetworks, would_vote};
+use crate::network::{PeerNetworks, request_pre_vote};
 use crate::state::Raft;
 use crate::types::{MemberInfo, Vote, is_majority};
+
+/// The result of a pre-vote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PreVoteOutcome {
+    Won,
+    Lost,
+    /// A voter is in a later term, and refuses every pre-vote until this master has caught up. Only an election does
+    /// that, and it raises no term beyond one that exists.
+    TermOutdated,
+}
 
 /// Asks the other voters, apart from `except`, whether they would elect this master in the term after that of `vote`.
 ///
 /// `except` is a leader that the caller has lost. `vote` is this master's vote as the caller saw it; if it has changed
-/// since, another election has begun, and the result is false.
-pub(super) async fn would_win(
+/// since, another election has begun, and this one is lost.
+pub(super) async fn run_pre_vote(
     raft: &Raft,
     networks: &PeerNetworks,
     vote: Vote,
     except: Option<NodeId>,
     timeout: Duration,
-) -> bool {
+) -> PreVoteOutcome {
     let state = raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied()));
     let Ok((current_vote, last_log_id)) = state.await else {
-        return false;
+        return PreVoteOutcome::Lost;
     };
     if current_vote != vote {
-        return false;
+        return PreVoteOutcome::Lost;
     }
     let (own, voter_sets, others) = {
         let server = raft.server_metrics();
@@ -51,8 +61,8 @@ pub(super) async fn would_win(
         .map(|(voter, info)| {
             let request = request.clone();
             async move {
-                let is_granted = would_vote(networks, *voter, info, request, timeout).await;
-                is_granted.then_some(*voter)
+                let response = request_pre_vote(networks, *voter, info, request, timeout).await?;
+                Some((*voter, response))
             }
         })
         .collect();
@@ -60,11 +70,17 @@ pub(super) async fn would_win(
     let mut supporters = BTreeSet::from([own]);
     while !is_majority(&voter_sets, &supporters) {
         let Some(response) = responses.next().await else {
-            return false;
+            return PreVoteOutcome::Lost;
         };
-        if let Some(supporter) = response {
-            supporters.insert(supporter);
+        match response {
+            Some((voter, response)) if response.vote_granted => {
+                supporters.insert(voter);
+            }
+            Some((_, response)) if response.vote.leader_id.term > vote.leader_id.term => {
+                return PreVoteOutcome::TermOutdated;
+            }
+            Some(_) | None => {}
         }
     }
-    true
+    PreVoteOutcome::Won
 }

@@ -28,7 +28,7 @@ use super::campaign::{CampaignOutcome, FastCampaign, FollowedLeader};
 use super::evidence::FailureEvidence;
 use super::failed_transfer::TransferWait;
 use super::leader_probe::{ProbeEvent, spawn_probe};
-use super::pre_vote::would_win;
+use super::pre_vote::{PreVoteOutcome, run_pre_vote};
 use super::silence::{Silence, SilenceAction, probe_timeout};
 use crate::adaptive_timing::{AdaptiveTiming, StretchCause};
 use crate::leadership::LeaderContact;
@@ -342,7 +342,7 @@ impl ElectionTimer {
 
     /// Starts an ordinary election with a pre-vote, which asks the voters without raising the term.
     ///
-    /// openraft starts no pre-vote during its own lease, so `would_win` then asks the voters instead.
+    /// openraft starts no pre-vote during its own lease, so `run_pre_vote` then asks the voters instead.
     fn spawn_ordinary_election(&self, vote: Vote) {
         let raft = self.raft.clone();
         let networks = self.networks.clone();
@@ -360,7 +360,8 @@ impl ElectionTimer {
                 let _ = raft.trigger().elect(with_pre_vote).await;
                 return;
             }
-            if !would_win(&raft, &networks, vote, excluded_voter, pre_vote_timeout).await {
+            let outcome = run_pre_vote(&raft, &networks, vote, excluded_voter, pre_vote_timeout);
+            if outcome.await == PreVoteOutcome::Lost {
                 return;
             }
             let is_pre_vote_current = contact.last_contact() == last_contact

@@ -15,9 +15,9 @@ use crate::metrics;
 use crate::network::{ContactPhase, Peers};
 use crate::types::{TypeConfig, Vote, is_majority};
 
-/// Until its first entry is committed, a leader waits for progress this many times shorter. It has no clients to lose,
-/// and the voters have just shown that their disks work.
-const FIRST_ENTRY_DIVISOR: u32 = 3;
+/// A new leader waits for progress this many times shorter, for as long as others would wait. It may share the fault of
+/// its predecessor, it has few clients to lose, and the voters have just shown that their disks work.
+const NEW_LEADER_DIVISOR: u32 = 3;
 /// Maximum number of times that the wait for progress is doubled.
 const DOUBLINGS_MAX: u32 = 5;
 
@@ -28,6 +28,8 @@ pub(crate) struct LeaderLiveness {
     timing: Arc<AdaptiveTiming>,
     /// The vote by which this master leads, and its state in that term.
     term: Option<(Vote, StepDown)>,
+    /// The time for which it has run in that term.
+    led_for: Duration,
     /// The last applied entry when this master last gave way, and how often it has done so at that entry. Giving way
     /// did not help as long as no further entry is applied, so each time it waits twice as long.
     gave_way: Option<(Option<u64>, u32)>,
@@ -44,6 +46,7 @@ impl LeaderLiveness {
             peer_statuses,
             timing,
             term: None,
+            led_for: Duration::ZERO,
             gave_way: None,
         }
     }
@@ -89,8 +92,12 @@ impl LeaderLiveness {
         };
         let before = match self.term {
             Some((vote, state)) if vote == core.vote => state,
-            _ => StepDown::LEADING,
+            _ => {
+                self.led_for = Duration::ZERO;
+                StepDown::LEADING
+            }
         };
+        self.led_for += awake;
         let state = before.next(seen, self.times(core));
         if let (StepDown::Leading { .. }, StepDown::Silent { reason, .. }) = (before, state)
             && reason == StepDownReason::NoProgress
@@ -135,18 +142,13 @@ impl LeaderLiveness {
     fn times(&self, core: &RaftMetrics<TypeConfig>) -> StepDownTimes {
         // At least as long as the timing by which the watchdog ends the session, so the silence does not begin before.
         let timing = self.timing.for_log_syncs();
-        let has_committed = core
-            .last_applied
-            .is_some_and(|at| at.leader_id.term == core.vote.leader_id.term);
-        let divisor = if has_committed {
-            1
-        } else {
-            FIRST_ENTRY_DIVISOR
-        };
+        let stall_max = self.timing.stall_max();
+        let is_new = self.led_for < stall_max;
+        let divisor = if is_new { NEW_LEADER_DIVISOR } else { 1 };
         let patience = 1 << self.fruitless_give_ways(core).min(DOUBLINGS_MAX);
         StepDownTimes {
             without_ack_max: timing.quorum_ack_age_max() + timing.doubt_max(),
-            stall_max: self.timing.stall_max() / divisor * patience,
+            stall_max: stall_max / divisor * patience,
             silence: self.timing.time_to_elect(),
             contact: self.timing.longest_among_members().contact_time(),
         }

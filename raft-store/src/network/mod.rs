@@ -33,6 +33,6 @@ pub use self::member_report::MemberReport;
 pub(crate) use self::peers::Peers;
 pub(crate) use self::requests::{
     RequestError, WatchOutcome, connect_ahead, identify, identify_on_new_connection, read_index,
-    state_hash, watch_connection, would_vote,
+    request_pre_vote, state_hash, watch_connection,
 };
 pub use reports::ProcessReport;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use openraft::network::{RPCOption, RaftNetworkV2 as _};
-use openraft::raft::VoteRequest;
+use openraft::raft::{VoteRequest, VoteResponse};
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_rpc::status::{CallFailure, classify_failure, describe};
 use regency_types::NodeId;
@@ -155,18 +155,18 @@ pub(crate) async fn state_hash(
     Ok(Some((response.schema, u128::from_be_bytes(digest))))
 }
 
-/// Asks a member whether it would vote for this master. Anything but a timely grant counts as a refusal.
-pub(crate) async fn would_vote(
+/// Asks a member whether it would vote for this master; `None` without a timely response.
+pub(crate) async fn request_pre_vote(
     networks: &PeerNetworks,
     node: u64,
     info: &MemberInfo,
     request: VoteRequest<TypeConfig>,
     timeout: Duration,
-) -> bool {
+) -> Option<VoteResponse<TypeConfig>> {
     let mut network = networks.network(node, info, ChannelPurpose::Control);
     let option = RPCOption::new(timeout);
     let response = tokio::time::timeout(timeout, network.pre_vote(request, option)).await;
-    matches!(response, Ok(Ok(response)) if response.vote_granted)
+    response.ok()?.ok()
 }
 
 /// The way in which a watched connection ended.

@@ -302,11 +302,13 @@ async fn watch_for_halt(consensus: Consensus, shared: Rc<Shared>, who: usize) {
 }
 
 fn register(epoch: u128, payload_bytes: usize) -> Command {
+    // Random, so that a compressed snapshot of it needs large packets too.
+    let mut rng = Rng::new(epoch as u64);
     Command::RegisterAgent(RegisterAgent {
         epoch: AgentEpoch(epoch),
         boot: BootId(epoch),
         spec: AgentSpec {
-            info: vec![0; payload_bytes].into(),
+            info: (0..payload_bytes).map(|_| rng.number() as u8).collect(),
             hostname: "agent".into(),
             address: format!("agent{epoch}:5051"),
             total: Default::default(),

@@ -9,7 +9,7 @@ use regency_testkit::Rng;
 use super::case::{Case, LINK_FAULTS, LastingFault, LinkFault, OLD_LEADER, cut, links};
 
 /// One case for each rule of the masters that liveness rests on.
-const QUICK: [&str; 12] = [
+const QUICK: [&str; 14] = [
     // A leader that reaches no one, and one that sends without receiving.
     "masters=3 firewall=1>2,1>3 reads",
     "masters=3 drop=2>1,3>1",
@@ -26,6 +26,10 @@ const QUICK: [&str; 12] = [
     "masters=5 cut=1-3,1-4,1-5,2-5,3-5,4-5 level=1 reads",
     // The same, but a second follower answers its heartbeats.
     "masters=5 cut=1-4,1-5 disk=3",
+    // The next leader has the same fault.
+    "masters=5 large=1>2,1>3,1>4,1>5,2>1,2>3,2>4,2>5",
+    // The follower that the old leader holds has the longest log, and the others have begun a later term.
+    "masters=5 cut=1-4 drop=5>1 firewall=1>2,2>1,2>4 large=3>1,5>4 disk=4 seed=118",
     // A star around a follower, with the leader and without.
     "masters=5 cut=1-3,1-4,1-5,3-4,3-5,4-5 reads",
     "masters=5 cut=1-2,1-3,1-4,1-5,3-4,3-5,4-5",
