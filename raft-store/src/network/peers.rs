@@ -79,6 +79,8 @@ pub(crate) struct Peers {
     pub(crate) contact_gate: ContactGate,
     /// The host names in the addresses at which members are probed, by address.
     names: Mutex<BTreeMap<String, Arc<KeptName>>>,
+    /// The names in `--peers` are kept from the start, because name servers may fail before the first probe.
+    _configured_names: Vec<Arc<KeptName>>,
     transfer: Mutex<Option<LeadershipTransfer>>,
 }
 
@@ -118,6 +120,10 @@ impl Peers {
             progress: ReplicationProgress::default(),
             contact_gate: ContactGate::default(),
             names: Mutex::default(),
+            _configured_names: configured
+                .iter()
+                .filter_map(|peer| names::keep(&peer.raft))
+                .collect(),
             transfer: Mutex::default(),
         }
     }
@@ -138,7 +144,7 @@ impl Peers {
         lock(&self.transfer).is_some_and(|transfer| transfer.because_of_disk)
     }
 
-    /// Keeps the host names in these addresses, and no others: no connection to them will wait for a name server.
+    /// Keeps the host names in these addresses, instead of those of the last call: no connection to them will wait for a name server.
     pub(crate) fn keep_names(&self, addresses: impl Iterator<Item = String>) {
         let kept = addresses.filter_map(|address| Some((address.clone(), names::keep(&address)?)));
         *lock(&self.names) = kept.collect();

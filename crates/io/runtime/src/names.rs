@@ -148,9 +148,13 @@ impl KeptName {
     }
 
     async fn addresses(self: &Arc<Self>) -> io::Result<Vec<SocketAddr>> {
-        if self.record.borrow().found.is_empty() {
-            self.look_up_if_older_than(Duration::ZERO);
-        }
+        let is_unknown = self.record.borrow().found.is_empty();
+        // A new connection may mean that the host has moved, so the next one gets a fresh answer.
+        self.look_up_if_older_than(if is_unknown {
+            Duration::ZERO
+        } else {
+            LOOKUP_INTERVAL_UNVERIFIED
+        });
         let mut record = self.record.subscribe();
         let record = record
             .wait_for(|record| !record.found.is_empty() || record.running_since.is_none())
