@@ -1,8 +1,8 @@
-//! The budget of file descriptors: the limit is raised at start-up, and all connections of agents and clients, and those
-//! that this master opens for them, share what the log, snapshots and other masters do not need.
+//! The budget of file descriptors: the limit is raised at start-up, and all connections that others can cause share what
+//! the log and snapshots do not need.
 //!
-//! For example, a limit of 4,096 leaves 3,968 sockets. Agents may take 3,072 of them. Clients may take all but 124 for
-//! outgoing connections, one for each known agent, and 124 for new agents.
+//! For example, a limit of 4,096 leaves 64 sockets that are kept for other masters, and 3,968 more. Agents may take 3,072
+//! of those. Clients may take all but 124 for outgoing connections, one for each known agent, and 124 for new agents.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Descriptors that agents leave to everything else: a quarter, but at most this.
 const LEFT_BY_AGENTS_MAX: usize = 2048;
-/// Descriptors outside of the budget, for the log, snapshots and replication.
+/// Descriptors for replication. Half are kept for the Raft port. The others are outside of the budget: for the log,
+/// snapshots, and this master's connections to the others, whose number the membership limits.
 const LOG_RESERVE: usize = 128;
 /// The size of a small reserve: this fraction of the sockets, but at most `SPARE_MAX`.
 const SPARE_DIVISOR: usize = 32;
@@ -23,7 +24,9 @@ const RESERVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The division of a limit of open files.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FileBudget {
+    /// Without `master_reserve`.
     sockets_max: usize,
+    master_reserve: usize,
     /// The reserve for outgoing connections, and also that for new agents.
     spare: usize,
     pub(crate) agents_max: usize,
@@ -32,6 +35,8 @@ pub(crate) struct FileBudget {
 /// The shares of a master's budget.
 #[derive(Debug)]
 pub(crate) struct Sockets {
+    /// Of the Raft port.
+    pub(crate) masters: SocketShare,
     pub(crate) agents: SocketShare,
     /// Of the HTTP port and the ZooKeeper facade.
     pub(crate) clients: SocketShare,
@@ -61,11 +66,13 @@ impl FileBudget {
     }
 
     fn for_limit(limit: usize) -> Self {
-        let sockets_max = limit - LOG_RESERVE.min(limit / 2);
+        let log_reserve = LOG_RESERVE.min(limit / 2);
+        let sockets_max = limit - log_reserve;
         let spare = (sockets_max / SPARE_DIVISOR).clamp(1, SPARE_MAX);
         let agents_max = limit - LEFT_BY_AGENTS_MAX.min(limit / 4);
         Self {
             sockets_max,
+            master_reserve: log_reserve / 2,
             spare,
             // Even at a low limit, agents leave one reserve to outgoing connections and two to clients.
             agents_max: agents_max.min(sockets_max.saturating_sub(3 * spare)),
@@ -78,9 +85,10 @@ impl FileBudget {
     }
 
     pub(crate) fn divide(self) -> Sockets {
-        let budget = SocketBudget::new(self.sockets_max);
+        let budget = SocketBudget::new(self.sockets_max + self.master_reserve);
         let left_by_agents = self.sockets_max - self.agents_max;
         Sockets {
+            masters: budget.add_share(self.master_reserve),
             agents: budget.add_share(self.agent_reserve(0)),
             clients: budget.add_share(left_by_agents.saturating_sub(self.spare)),
             outgoing: budget.add_share(self.spare),
@@ -116,6 +124,16 @@ mod tests {
             permits[index].extend(std::iter::from_fn(|| shares[index].try_acquire()));
         }
         permits.map(|permits| permits.len())
+    }
+
+    #[test]
+    fn other_masters_keep_their_sockets_and_take_no_others() {
+        let take_all =
+            |share: &SocketShare| Vec::from_iter(std::iter::from_fn(|| share.try_acquire()));
+        let sockets = FileBudget::for_limit(1024).divide();
+        assert_eq!(take_all(&sockets.masters).len(), 1024 - 64 - 28 - 100 - 28);
+        let _others = [&sockets.clients, &sockets.agents, &sockets.outgoing].map(take_all);
+        assert_eq!(take_all(&sockets.masters).len(), 64);
     }
 
     #[test]

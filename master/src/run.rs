@@ -107,7 +107,7 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
     let config = Config {
         node: NodeId(flags.id),
         data_dir: flags.data_dir.clone(),
-        listener: listeners.raft,
+        listener: listeners.raft.for_masters(sockets.masters.clone()),
         hostname,
         ip: ip_for_clients,
         listens: Some(ListenPorts {

@@ -1,4 +1,4 @@
-//! Admission control of the agent port: limit of connections, and the queue of those that wait for a handshake.
+//! Admission control of a gRPC port: limit of connections, and the queue of those that wait for a handshake.
 //!
 //! The queue is LIFO. Clients time out after seconds, so in an overloaded queue the oldest connection has most likely
 //! been abandoned.
@@ -94,11 +94,32 @@ impl AgentPort {
     }
 }
 
+/// The limits of a port, by its clients.
+#[derive(Debug, Clone)]
+pub(crate) enum PortLimits {
+    Masters(SocketShare),
+    Agents(Arc<AgentPort>),
+}
+
+impl PortLimits {
+    pub(crate) const fn agent_port(&self) -> Option<&Arc<AgentPort>> {
+        match self {
+            Self::Masters(_) => None,
+            Self::Agents(port) => Some(port),
+        }
+    }
+}
+
 /// Counts a connection until it is dropped.
+#[derive(Debug)]
+pub(crate) struct ConnectionPermit {
+    pub(crate) of_agent_port: Option<AgentPortPermit>,
+    _socket: SocketPermit,
+}
+
 #[derive(Debug)]
 pub(crate) struct AgentPortPermit {
     port: Arc<AgentPort>,
-    _socket: SocketPermit,
 }
 
 impl AgentPortPermit {
@@ -119,22 +140,21 @@ impl Drop for AgentPortPermit {
 pub(crate) struct QueuedConnection {
     pub(crate) tcp: TcpStream,
     pub(crate) peer: SocketAddr,
-    pub(crate) agent_port_permit: Option<AgentPortPermit>,
+    pub(crate) permit: ConnectionPermit,
     queued_at: Instant,
 }
 
 #[derive(Debug)]
 pub(crate) struct ConnectionQueue {
-    /// Absent at a port without limits.
-    port: Option<Arc<AgentPort>>,
+    limits: PortLimits,
     waiting: VecDeque<QueuedConnection>,
     warned_at: Option<Instant>,
 }
 
 impl ConnectionQueue {
-    pub(crate) fn new(port: Option<Arc<AgentPort>>) -> Self {
+    pub(crate) fn new(limits: PortLimits) -> Self {
         Self {
-            port,
+            limits,
             waiting: VecDeque::new(),
             warned_at: None,
         }
@@ -150,19 +170,19 @@ impl ConnectionQueue {
             self.waiting.pop_front();
             self.record_drop("abandoned");
         }
-        let agent_port_permit = match self.port.clone() {
-            Some(port) => match self.issue_permit(port) {
-                // Both limits of the port follow from the process's limit of open files.
-                None => return self.record_drop("open_files"),
-                permit => permit,
-            },
-            None => None,
+        let permit = match self.limits.clone() {
+            PortLimits::Masters(sockets) => self.issue_master_permit(&sockets),
+            PortLimits::Agents(port) => self.issue_agent_permit(port),
+        };
+        let Some(permit) = permit else {
+            // All limits of a port follow from the process's limit of open files.
+            return self.record_drop("open_files");
         };
         let queued_at = Instant::now();
         self.waiting.push_back(QueuedConnection {
             tcp,
             peer,
-            agent_port_permit,
+            permit,
             queued_at,
         });
         self.publish_queue_state();
@@ -180,31 +200,52 @@ impl ConnectionQueue {
         next
     }
 
-    fn issue_permit(&mut self, port: Arc<AgentPort>) -> Option<AgentPortPermit> {
+    fn issue_master_permit(&mut self, sockets: &SocketShare) -> Option<ConnectionPermit> {
+        let socket = sockets.try_acquire();
+        if socket.is_none() && self.take_warning_turn() {
+            tracing::warn!(
+                "Raft port closes new connections at the limit of open files; find who connects to it with 'ss -tn'"
+            );
+        }
+        Some(ConnectionPermit {
+            of_agent_port: None,
+            _socket: socket?,
+        })
+    }
+
+    fn take_warning_turn(&mut self) -> bool {
+        let is_due = self
+            .warned_at
+            .is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            self.warned_at = Some(Instant::now());
+        }
+        is_due
+    }
+
+    fn issue_agent_permit(&mut self, port: Arc<AgentPort>) -> Option<ConnectionPermit> {
         if port.is_full() {
             return None;
         }
         let socket = port.sockets.try_acquire()?;
         let n_open = port.n_open.fetch_add(1, Relaxed) + 1;
         gauge!(CONNECTIONS).increment(1);
-        let is_due = |at: Instant| at.elapsed() >= WARNING_INTERVAL;
         let is_nearly_full = n_open > port.connections_max / 5 * 4;
-        if is_nearly_full && self.warned_at.is_none_or(is_due) {
-            self.warned_at = Some(Instant::now());
+        if is_nearly_full && self.take_warning_turn() {
             tracing::warn!(
                 connections = n_open,
                 limit = port.connections_max,
                 "agent connections near the limit of open files; raise LimitNOFILE or 'ulimit -Hn'"
             );
         }
-        Some(AgentPortPermit {
-            port,
+        Some(ConnectionPermit {
+            of_agent_port: Some(AgentPortPermit { port }),
             _socket: socket,
         })
     }
 
     fn record_drop(&self, reason: &'static str) {
-        if let Some(port) = &self.port {
+        if let Some(port) = self.limits.agent_port() {
             counter!(CONNECTIONS_DROPPED, REASON => reason).increment(1);
             port.record_falling_behind();
         }
@@ -212,7 +253,7 @@ impl ConnectionQueue {
 
     /// Updates the port's time of the oldest queued connection, and the gauge of the queue's length.
     fn publish_queue_state(&self) {
-        if let Some(port) = &self.port {
+        if let Some(port) = self.limits.agent_port() {
             let oldest = self.waiting.front().map(|oldest| oldest.queued_at);
             *port.oldest.lock().unwrap_or_else(PoisonError::into_inner) = oldest;
             gauge!(CONNECTIONS_WAITING).set(self.waiting.len() as f64);
@@ -228,6 +269,7 @@ fn is_abandoned(connection: &QueuedConnection) -> bool {
 #[cfg(test)]
 mod tests {
     use regency_runtime::net::from_tokio;
+    use regency_runtime::sockets::SocketBudget;
     use tokio::io::AsyncReadExt as _;
 
     use super::*;
@@ -246,7 +288,7 @@ mod tests {
     #[tokio::test]
     async fn the_newest_connection_comes_first_and_abandoned_ones_are_dropped() {
         let port = AgentPort::new(1, 10, Duration::MAX);
-        let mut queue = ConnectionQueue::new(Some(Arc::clone(&port)));
+        let mut queue = ConnectionQueue::new(PortLimits::Agents(Arc::clone(&port)));
         let patient = connect(&mut queue).await;
         let gone = connect(&mut queue).await;
         let newest = connect(&mut queue).await;
@@ -265,9 +307,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_port_for_masters_keeps_to_its_share_of_sockets() {
+        let sockets = SocketBudget::new(1).add_share(1);
+        let mut queue = ConnectionQueue::new(PortLimits::Masters(sockets));
+        let _first = connect(&mut queue).await;
+        let served = queue.pop_newest();
+        let mut second = connect(&mut queue).await;
+        assert_eq!(second.read(&mut [0]).await.ok(), Some(0));
+        drop(served);
+        let _third = connect(&mut queue).await;
+        assert!(queue.pop_newest().is_some());
+    }
+
+    #[tokio::test]
     async fn a_full_port_closes_new_connections_until_one_ends() {
         let port = AgentPort::new(1, 1, Duration::MAX);
-        let mut queue = ConnectionQueue::new(Some(Arc::clone(&port)));
+        let mut queue = ConnectionQueue::new(PortLimits::Agents(Arc::clone(&port)));
         let _first = connect(&mut queue).await;
         let served = queue.pop_newest();
         let mut second = connect(&mut queue).await;

@@ -16,7 +16,7 @@ use regency_tls::{Accepted, Acceptor, Stream};
 use tokio::task::JoinSet;
 use tonic::Status;
 
-use crate::admission::{AgentPort, ConnectionQueue, QueuedConnection};
+use crate::admission::{AgentPort, ConnectionQueue, PortLimits, QueuedConnection};
 use crate::metrics::{HANDSHAKES, HANDSHAKES_FULL};
 use crate::preface::PrefaceStream;
 
@@ -38,17 +38,17 @@ struct AcceptLoop {
     handshakes: JoinSet<Option<PrefaceStream<Stream>>>,
 }
 
-/// The established connections of `listener`. Handshakes run concurrently, as many as `agent_port` allows.
+/// The established connections of `listener`. Handshakes run concurrently, as many as `limits` allow.
 pub(crate) fn incoming(
     listener: TcpListener,
     acceptor: Acceptor,
-    agent_port: Option<Arc<AgentPort>>,
+    limits: PortLimits,
 ) -> impl futures::Stream<Item = io::Result<PrefaceStream<Stream>>> {
     let incoming = AcceptLoop {
         listener,
         acceptor,
-        queue: ConnectionQueue::new(agent_port.clone()),
-        agent_port,
+        agent_port: limits.agent_port().cloned(),
+        queue: ConnectionQueue::new(limits),
         handshakes: JoinSet::new(),
     };
     futures::stream::unfold(incoming, |mut incoming| async {
@@ -117,19 +117,16 @@ async fn handshake(
     connection: QueuedConnection,
 ) -> Option<PrefaceStream<Stream>> {
     let QueuedConnection {
-        tcp,
-        peer,
-        agent_port_permit,
-        ..
+        tcp, peer, permit, ..
     } = connection;
     // Disables Nagle's algorithm; a failure only makes small messages slower.
     let _ = tcp.set_nodelay(true);
-    let is_agent_port = agent_port_permit.is_some();
+    let is_agent_port = permit.of_agent_port.is_some();
     if is_agent_port && let Err(error) = enable_dead_peer_detection(&tcp, DEAD_PEER_AFTER) {
         tracing::debug!(%error, %peer, "cannot enable TCP keep-alive");
     }
     match acceptor.accept(tcp, peer).await {
-        Accepted::Open(stream) => return Some(PrefaceStream::new(stream, agent_port_permit)),
+        Accepted::Open(stream) => return Some(PrefaceStream::new(stream, Some(permit))),
         Accepted::NeedsTls(stream) => refuse_plaintext(stream).await,
         Accepted::Closed => {}
     }

@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
-use crate::admission::AgentPortPermit;
+use crate::admission::{AgentPortPermit, ConnectionPermit};
 use crate::call_deadline::{CallDeadline, OpenCalls};
 use crate::metrics::HANDSHAKE_TIMEOUTS;
 
@@ -32,8 +32,8 @@ pub(crate) struct PrefaceStream<S> {
     pending_preface: Option<PendingPreface>,
     /// A byte that the next read returns again.
     peeked: Option<u8>,
-    /// At the agent port: counts this connection against the port's limit.
-    agent_port_permit: Option<AgentPortPermit>,
+    /// Counts this connection against the port's limits.
+    permit: Option<ConnectionPermit>,
     /// At the agent port: expires when no agent has had a call open on this connection for too long.
     call_deadline: Option<CallDeadline>,
 }
@@ -45,9 +45,9 @@ struct PendingPreface {
 }
 
 impl<S> PrefaceStream<S> {
-    pub(crate) fn new(stream: S, agent_port_permit: Option<AgentPortPermit>) -> Self {
+    pub(crate) fn new(stream: S, permit: Option<ConnectionPermit>) -> Self {
         Self {
-            agent_port_permit,
+            permit,
             ..Self::with_timeout(PREFACE_TIMEOUT, stream)
         }
     }
@@ -56,8 +56,9 @@ impl<S> PrefaceStream<S> {
     /// does nothing.
     pub(crate) fn with_call_deadline(mut self) -> Self {
         let timeout = self
-            .agent_port_permit
+            .permit
             .as_ref()
+            .and_then(|permit| permit.of_agent_port.as_ref())
             .map(AgentPortPermit::handshake_timeout);
         self.call_deadline = timeout.map(CallDeadline::new);
         self
@@ -71,7 +72,7 @@ impl<S> PrefaceStream<S> {
         Self {
             stream,
             pending_preface,
-            agent_port_permit: None,
+            permit: None,
             call_deadline: None,
             peeked: None,
         }

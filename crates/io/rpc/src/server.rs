@@ -56,7 +56,7 @@ pub async fn serve(
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
     let budget = listener.message_budget();
-    let is_for_masters = listener.agent_port.is_none();
+    let is_for_masters = listener.limits.agent_port().is_none();
     let budget_layer = MapRequestLayer::new(move |request| {
         let request = ConnectionInfo::unpack_into_extensions(request);
         // Both branches add `Arrivals`, a counter of received bytes, to the request's extensions. A handler sees only
@@ -78,13 +78,13 @@ pub async fn serve(
         .layer(budget_layer)
         .add_routes(routes);
     let acceptor = listener.acceptor.clone();
-    let agent_port = listener.agent_port.clone();
+    let limits = listener.limits.clone();
     let listener = listener.into_net().await.map_err(ServeError::Listener)?;
 
     // This channel carries no values. Each direct call holds a receiver until it ends, so that `closed` below waits for
     // all direct calls.
     let direct_calls = watch::Sender::new(());
-    let http2_connections = incoming(listener, acceptor, agent_port)
+    let http2_connections = incoming(listener, acceptor, limits)
         .map_ok(|stream| divert_if_direct(stream, direct_service.clone(), direct_calls.subscribe()))
         // Concurrently, or a silent client would hold up those behind it. The port limits their number.
         .try_buffer_unordered(usize::MAX)

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use metrics::gauge;
 use regency_runtime::memory::{BUDGET_BYTES, MemoryBudget};
+use regency_runtime::sockets::SocketShare;
 use regency_tls::{Acceptor, Tls};
 use socket2::SockRef;
 
-use crate::admission::AgentPort;
+use crate::admission::{AgentPort, PortLimits};
 use crate::metrics::MESSAGE_MEMORY;
 
 /// Connections that the kernel holds until they are accepted. It takes no more than `net.core.somaxconn`, and a
@@ -34,7 +35,7 @@ pub struct BindError {
 pub struct Listener {
     socket: ListenSocket,
     pub(super) acceptor: Acceptor,
-    pub(super) agent_port: Option<Arc<AgentPort>>,
+    pub(super) limits: PortLimits,
     memory_bytes_max: usize,
 }
 
@@ -77,7 +78,7 @@ impl Listener {
         Self {
             socket,
             acceptor: Acceptor::default(),
-            agent_port: None,
+            limits: PortLimits::Masters(SocketShare::default()),
             memory_bytes_max: BUDGET_BYTES,
         }
     }
@@ -97,21 +98,34 @@ impl Listener {
         }
     }
 
+    /// Closes new connections while `sockets` has no room.
+    #[must_use]
+    pub fn for_masters(self, sockets: SocketShare) -> Self {
+        Self {
+            limits: PortLimits::Masters(sockets),
+            ..self
+        }
+    }
+
     /// Applies the connection limits of `port`, and accepts the direct transport too. These connections get no HTTP/2
     /// pings: agents have their own pings, whose timeouts account for delays of this master.
     #[must_use]
     pub fn for_agents(self, port: Arc<AgentPort>) -> Self {
         Self {
-            agent_port: Some(port),
+            limits: PortLimits::Agents(port),
             ..self
         }
     }
 
     /// The memory for messages in progress, which reports its use under the name of this port.
     pub(super) fn message_budget(&self) -> Arc<MemoryBudget> {
-        let report_memory: fn(usize) = match self.agent_port {
-            Some(_) => |bytes| gauge!(MESSAGE_MEMORY, "port" => "agent").set(bytes as f64),
-            None => |bytes| gauge!(MESSAGE_MEMORY, "port" => "raft").set(bytes as f64),
+        let report_memory: fn(usize) = match self.limits {
+            PortLimits::Agents(_) => {
+                |bytes| gauge!(MESSAGE_MEMORY, "port" => "agent").set(bytes as f64)
+            }
+            PortLimits::Masters(_) => {
+                |bytes| gauge!(MESSAGE_MEMORY, "port" => "raft").set(bytes as f64)
+            }
         };
         MemoryBudget::new(self.memory_bytes_max, report_memory)
     }
