@@ -101,3 +101,11 @@ pub struct CoreState {
     /// The last entry it removed from its log.
     pub purged: Option<EntryPosition>,
 }
+
+/// Waits for the delay of the simulated disk of `dir`.
+pub(crate) async fn wait_for_disk(dir: &std::path::Path) {
+    let delay = regency_log_engine::simulation::disk_behavior(dir).delay;
+    if !delay.is_zero() {
+        tokio::time::sleep(delay).await;
+    }
+}

@@ -100,6 +100,12 @@ pub fn set_disk_behavior(dir: &Path, behavior: DiskBehavior) {
     with_disk(dir, |disk| disk.behavior = behavior);
 }
 
+/// Returns how the disk of `dir` behaves.
+#[must_use]
+pub fn disk_behavior(dir: &Path) -> DiskBehavior {
+    with_disk(dir, |disk| disk.behavior).unwrap_or_default()
+}
+
 /// Returns the event counters of the disk of `dir`.
 #[must_use]
 pub fn disk_counts(dir: &Path) -> DiskCounts {
