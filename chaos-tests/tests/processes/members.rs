@@ -1,10 +1,11 @@
 //! Test of membership changes: operators add, replace and remove masters while frameworks subscribe.
 
-use regency_chaos_tests::cluster::Cluster;
+use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::extra_masters::MasterSlots;
 use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
-use regency_testkit::wait::until;
+use regency_client::Http;
+use regency_testkit::wait::{PATIENCE, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_master_becomes_three_and_members_are_replaced_and_removed_under_writes() {
@@ -92,4 +93,32 @@ async fn one_master_becomes_three_and_members_are_replaced_and_removed_under_wri
     let refused = operator.run_refused(&["remove", "1"]).await;
     assert!(refused.contains("last master"), "{refused}");
     assert_eq!(operator.voters().await, [1]);
+}
+
+#[tokio::test]
+async fn a_late_copy_of_a_transfer_deposes_no_later_leader() {
+    let cluster = Cluster::start(&["--agents", "0"]).await;
+    let operator = Operator::for_masters(cluster.masters());
+    operator.healthy().await;
+    let transfer = async |key: &str, body: String| {
+        let leader = cluster.agreed_leader().await.node_id;
+        let address = &cluster.info(Member::Master(leader)).http;
+        let headers = [
+            ("content-type", "application/json"),
+            ("idempotency-key", key),
+        ];
+        let path = "/regency/members/transfer-leader";
+        let http = Http::default();
+        let answer = http.post(address, path, &headers, body.into(), PATIENCE);
+        answer.await.expect("an answer").status.as_u16()
+    };
+    let first = cluster.agreed_leader().await.node_id;
+    let to_next = format!(r#"{{"to": {}}}"#, first % 3 + 1);
+    assert_eq!(transfer("named", to_next.clone()).await, 200);
+    assert_eq!(transfer("any", "{}".to_owned()).await, 200);
+
+    let last = cluster.agreed_leader().await;
+    assert_eq!(transfer("any", "{}".to_owned()).await, 200);
+    assert_eq!(transfer("named", to_next).await, 409);
+    assert_eq!(cluster.agreed_leader().await.term, last.term);
 }

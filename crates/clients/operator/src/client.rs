@@ -35,6 +35,10 @@ const PEER_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// More than one, because a redirect can be outdated during an election.
 const REDIRECTS_MAX: usize = 2;
 
+pub(crate) fn new_idempotency_key() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
 /// A client for the masters of one cluster.
 ///
 /// All copies of a request have the same idempotency key, by which the leader carries out only one of them.
@@ -226,7 +230,7 @@ impl OperatorClient {
     ) -> Result<(String, Bytes), CallError> {
         // The masters keep one receipt for each key. If requests shared a key, a late copy of one would be carried out
         // after the next. The same value as request id identifies a retry even after other changes to the same app.
-        let request_id = format!("{:032x}", rand::random::<u128>());
+        let request_id = new_idempotency_key();
         let request = &Request::new(method.clone(), path, ATTEMPT_TIMEOUT)
             .json(body)
             .header("accept", JSON)

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::{
     NO_RESPONSE_TIMEOUT, OperatorClient, RETRY_INTERVAL, RETRY_TIMEOUT, error_message,
+    new_idempotency_key,
 };
 use crate::denied::Denied;
 use crate::reads::Parsed;
@@ -180,10 +181,10 @@ impl OperatorClient {
         &self,
         change: &MemberChange,
     ) -> Result<Parsed<Membership>, MembersError> {
-        parse(
-            self.send_to_leader(Request::member_change(change, ATTEMPT_TIMEOUT))
-                .await?,
-        )
+        let key = new_idempotency_key();
+        let request =
+            Request::member_change(change, ATTEMPT_TIMEOUT).header("idempotency-key", &key);
+        parse(self.send_to_leader(request).await?)
     }
 
     /// Transfers leadership, and returns the members as the new leader reports them.
@@ -296,7 +297,8 @@ impl OperatorClient {
         }
     }
 
-    /// Sends a transfer of leadership to one master only: a second copy would depose the leader that the first has made.
+    /// Sends a transfer of leadership to one master only. Masters of 0.4.0 and earlier ignore its idempotency key, so a
+    /// second copy would depose the leader that the first has made.
     async fn attempt_transfer(
         &self,
         address: &str,

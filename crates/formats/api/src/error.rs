@@ -29,6 +29,8 @@ pub mod code {
     pub const IN_PROGRESS: &str = "in_progress";
     /// 409: an id is not that of a member.
     pub const UNKNOWN_MEMBER: &str = "unknown_member";
+    /// 409: leadership is not where a transfer was to move it.
+    pub const NOT_HANDED_OVER: &str = "not_handed_over";
     /// 503: no leader is known, and nothing was changed.
     pub const NO_LEADER: &str = "no_leader";
     /// 503: the change may or may not have been made.

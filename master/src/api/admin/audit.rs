@@ -7,7 +7,9 @@ use axum::Json;
 use axum::extract::{Query, State};
 use regency_api::audit::{AuditLog, AuditQuery, AuditRecord, Refusal};
 use regency_auth::{AccessDenied, Action, Caller, operation};
-use regency_state::{Audited, Command, FEATURE_LEVEL_ACCESS};
+use regency_state::{
+    AtomicBatch, Audited, Command, DocumentWrite, FEATURE_LEVEL_ACCESS, WriteDocuments,
+};
 
 use crate::context::MasterContext;
 
@@ -48,6 +50,17 @@ pub(in crate::api) async fn get(
 /// Records a change that is not a command of the state. A cluster that takes no writes must still be repairable, so if
 /// the record cannot be committed, it is only in this master's log.
 pub(super) async fn record(cx: &MasterContext, caller: &Caller, action: &str, object: String) {
+    record_with_writes(cx, caller, action, object, Vec::new()).await;
+}
+
+/// Like [`record`], and commits `writes` in the same entry.
+pub(super) async fn record_with_writes(
+    cx: &MasterContext,
+    caller: &Caller,
+    action: &str,
+    object: String,
+    writes: Vec<DocumentWrite>,
+) {
     let principal = caller.principal();
     tracing::info!(
         principal,
@@ -64,8 +77,12 @@ pub(super) async fn record(cx: &MasterContext, caller: &Caller, action: &str, ob
         object,
         command: None,
     };
-    let result =
-        tokio::time::timeout(RECORD_WAIT, cx.consensus.propose(Command::Audited(record))).await;
+    let mut command = Command::Audited(record);
+    if !writes.is_empty() {
+        let commands = vec![Command::WriteDocuments(WriteDocuments { writes }), command];
+        command = Command::AtomicBatch(AtomicBatch { commands });
+    }
+    let result = tokio::time::timeout(RECORD_WAIT, cx.consensus.propose(command)).await;
     // From the outside in: it did not time out, the proposal was committed, and the state machine accepted it.
     let is_recorded = matches!(result, Ok(Ok(Ok(_))));
     if !is_recorded {

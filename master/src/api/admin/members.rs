@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
+use axum::http::request::Parts;
 use axum::http::{Response, StatusCode, Uri};
 use axum::response::IntoResponse;
 use regency_api::error::{ErrorResponse, code};
@@ -32,6 +33,7 @@ use serde::de::DeserializeOwned;
 
 use super::audit;
 use super::readiness::{self, Readiness};
+use super::transfer_receipt::{LeaderTerm, TransferReceipt};
 use crate::access;
 use crate::api::leader_history::leader_history;
 use crate::api::responses;
@@ -211,26 +213,63 @@ pub(in crate::api) async fn replace(
 pub(in crate::api) async fn transfer_leader(
     State(cx): State<MasterContext>,
     caller: Caller,
-    uri: Uri,
+    head: Parts,
     body: Bytes,
 ) -> Response<Body> {
+    let uri = &head.uri;
     let transfer: TransferLeader = match parse_body(&body) {
         Ok(transfer) => transfer,
         Err(response) => return *response,
     };
-    if let Some(refusal) = refuse_unless_authorized_at_leader(&cx, &caller, &uri).await {
+    if let Some(refusal) = refuse_unless_authorized_at_leader(&cx, &caller, uri).await {
         return refusal;
+    }
+    let current = LeaderTerm {
+        leader: cx.consensus.node().0,
+        term: cx.consensus.leadership().borrow().term.0,
+    };
+    let mut receipt_writes = Vec::new();
+    if let Some(receipt) = TransferReceipt::for_request(&caller, &head, &body) {
+        let applied = cx.consensus.state().get();
+        match receipt.first_recipient(&applied.state) {
+            Some(first) if first.term != current.term => {
+                return late_transfer_response(&cx, &transfer, first.leader);
+            }
+            Some(_) => {}
+            None => receipt_writes = receipt.writes(&applied.state, current),
+        }
     }
     // Recorded first, because this master cannot propose after the transfer.
     let target = transfer
         .to
         .map_or_else(|| "any master".to_owned(), |id| format!("master {id}"));
-    audit::record(&cx, &caller, "request_leader_transfer", target).await;
+    let action = "request_leader_transfer";
+    audit::record_with_writes(&cx, &caller, action, target, receipt_writes).await;
     let result = cx
         .consensus
         .transfer_leadership(transfer.to.map(NodeId))
         .await;
-    change_response(&cx, &uri, result.map(drop))
+    change_response(&cx, uri, result.map(drop))
+}
+
+/// The response to a copy of a transfer that `first_leader` got in an earlier term: whether the wish is fulfilled now.
+fn late_transfer_response(
+    cx: &MasterContext,
+    transfer: &TransferLeader,
+    first_leader: u64,
+) -> Response<Body> {
+    let leader = cx.consensus.node().0;
+    let is_fulfilled = transfer
+        .to
+        .map_or(leader != first_leader, |to| leader == to);
+    if is_fulfilled {
+        return json(&current_membership(cx));
+    }
+    let message = format!(
+        "master {first_leader} got this request in an earlier term, and master {leader} leads now; to transfer \
+         leadership again, make a new request"
+    );
+    error_response(StatusCode::CONFLICT, code::NOT_HANDED_OVER, message)
 }
 
 /// Authorizes, makes and audits a change. To permit an even number of voters, `force` must name the changed members.

@@ -14,5 +14,6 @@ pub(super) mod log_level;
 pub(super) mod members;
 mod readiness;
 pub(super) mod snapshot;
+mod transfer_receipt;
 
 pub(crate) use self::log_level::record_log_level;

@@ -25,7 +25,7 @@ pub(super) async fn abdicate(request: RequestContext) -> Response {
     let response = transfer_leader(
         State(request.cx),
         request.rights.0,
-        request.head.uri,
+        request.head,
         to_any,
     )
     .await;
