@@ -30,7 +30,9 @@ use crate::event_log::{starvation, write_outage};
 use crate::flags::{MasterFlags, shared_flags};
 use crate::http_server;
 use crate::jobs::{BuiltinEngines, Jobs};
-use crate::leader::{AgentReachability, LeaderConfig, monitor_isolation, supervise};
+use crate::leader::{
+    AgentReachability, LeaderConfig, monitor_descriptors, monitor_isolation, supervise,
+};
 use crate::metrics::cluster::StatsCache;
 use crate::open_files::FileBudget;
 use crate::query::MasterIdentity;
@@ -137,6 +139,7 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
     let (stop, stopped) = watch::channel(false);
     // A leader that no agent can reach hands its leadership to another master.
     let reachability = Arc::new(AgentReachability::default());
+    regency_runtime::spawn(monitor_descriptors(leader.clone()));
     regency_runtime::spawn(monitor_isolation(leader.clone(), Arc::clone(&reachability)));
     let handshake_timeout = flags.admission.agent_handshake_timeout;
     let service = AttachService {

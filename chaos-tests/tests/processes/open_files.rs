@@ -1,6 +1,9 @@
 //! Tests of a master at its limit of open files.
 
+use std::time::Duration;
+
 use regency_chaos_tests::cluster::{Cluster, Member};
+use regency_chaos_tests::operator::Operator;
 use regency_client::Http;
 use regency_testkit::prerequisites::has_programs;
 use regency_testkit::wait::{PATIENCE, until};
@@ -39,6 +42,30 @@ async fn clients_leave_files_to_agents_and_to_the_log() {
     cluster.restart(Member::Agent(1));
     until("the agent is attached", || async {
         (cluster.status(1).await?.agents_attached == 1).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_leader_without_descriptors_hands_over() {
+    if !has_programs(&["prlimit"]) {
+        return;
+    }
+    let cluster = Cluster::start(&["--agents", "0"]).await;
+    Operator::for_masters(cluster.masters()).healthy().await;
+    let old = cluster.agreed_leader().await.node_id;
+    let pid = cluster.pid(Member::Master(old));
+    let lowered = std::process::Command::new("prlimit")
+        .args([format!("--pid={pid}"), "--nofile=3:".to_owned()])
+        .status();
+    assert!(lowered.expect("it runs").success());
+    let follower = &cluster.info(Member::Master(old % 3 + 1)).http;
+    until("a follower gets a write committed", || async {
+        let headers = [("content-type", "application/json")];
+        let call = r#"{"type": "UPDATE_WEIGHTS", "update_weights": {"weight_infos": [{"role": "a", "weight": 2}]}}"#;
+        let http = Http::default();
+        let answer = http.post(follower, "/api/v1", &headers, call.into(), Duration::from_secs(2));
+        answer.await.ok()?.status.is_success().then_some(())
     })
     .await;
 }

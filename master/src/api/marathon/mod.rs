@@ -22,13 +22,7 @@ use super::workload::{RequestContext, WorkloadError, reply};
 
 pub(super) async fn abdicate(request: RequestContext) -> Response {
     let to_any = Bytes::from_static(b"{}");
-    let response = transfer_leader(
-        State(request.cx),
-        request.rights.0,
-        request.head,
-        to_any,
-    )
-    .await;
+    let response = transfer_leader(State(request.cx), request.rights.0, request.head, to_any).await;
     if response.status().is_success() {
         reply::json(StatusCode::OK, json!({"message": "Leadership abdicated"}))
     } else {

@@ -115,7 +115,9 @@ impl Listener {
             let (stream, peer) = match self.tcp.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept connection");
+                    if self.take_turn_to_log() {
+                        tracing::warn!(%error, "cannot accept connection");
+                    }
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                     continue;
                 }
@@ -124,11 +126,7 @@ impl Listener {
                 return (stream, peer, permit);
             }
             counter!(OVER_LIMIT, "limit" => "connections").increment(1);
-            if self
-                .logged_full_at
-                .is_none_or(|at| at.elapsed() > FULL_LOG_INTERVAL)
-            {
-                self.logged_full_at = Some(Instant::now());
+            if self.take_turn_to_log() {
                 tracing::warn!(
                     %peer,
                     limit = self.capacity.http_connections_max,
@@ -136,6 +134,16 @@ impl Listener {
                 );
             }
         }
+    }
+
+    fn take_turn_to_log(&mut self) -> bool {
+        let is_due = self
+            .logged_full_at
+            .is_none_or(|at| at.elapsed() > FULL_LOG_INTERVAL);
+        if is_due {
+            self.logged_full_at = Some(Instant::now());
+        }
+        is_due
     }
 
     /// Takes a free permit, or one that an eviction of idle connections frees; `None` if the port stays full.
