@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_rpc::proto::regency::raft::v1 as proto;
+use regency_runtime::names::Verification;
 use regency_types::NodeId;
 
 use super::config_mismatches::ConfigMismatches;
@@ -223,11 +224,16 @@ impl PeerProbe {
         let peers = &self.networks.peers;
         let sent_at = Instant::now();
         let response = identify(peers, self.own, address, PROBE_TIMEOUT).await;
-        let response =
-            response.inspect_err(|_| peers.note_verification(address, member.node, false))?;
+        let response = response.inspect_err(|_| {
+            peers.note_verification(address, member.node, Verification::NoAnswer)
+        })?;
         peers.directories.note_response(member.node, &response);
         let verified = verify_responder(member, &response);
-        peers.note_verification(address, member.node, verified.is_ok());
+        let verification = match verified {
+            Ok(()) => Verification::RightPeer,
+            Err(_) => Verification::WrongPeer,
+        };
+        peers.note_verification(address, member.node, verification);
         verified.inspect_err(|_| peers.drop_misdirected_channels(address, member.node))?;
         self.record_round_trip(member.node, address, sent_at.elapsed());
         Ok(response)

@@ -151,9 +151,14 @@ impl Peers {
     }
 
     /// Records whether `node` answered at `address`. If the name now leads to another machine, its channels follow.
-    pub(crate) fn note_verification(&self, address: &str, node: NodeId, is_right_member: bool) {
+    pub(crate) fn note_verification(
+        &self,
+        address: &str,
+        node: NodeId,
+        verification: names::Verification,
+    ) {
         let name = lock(&self.names).get(address).cloned();
-        if name.is_some_and(|name| name.note_verification(is_right_member)) {
+        if name.is_some_and(|name| name.note_verification(verification)) {
             self.drop_misdirected_channels(address, node);
         }
     }

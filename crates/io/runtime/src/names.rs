@@ -40,6 +40,8 @@ struct NameRecord {
     verified: Option<SocketAddr>,
     /// The same, but kept while the peer does not answer.
     last_verified: Option<SocketAddr>,
+    /// Whether another peer has answered there since.
+    is_last_verified_taken: bool,
     running_since: Option<Instant>,
     last_lookup: Option<FinishedLookup>,
 }
@@ -49,6 +51,17 @@ struct FinishedLookup {
     ended_at: Instant,
     duration: Duration,
     error: Option<String>,
+}
+
+/// The answer on a connection to a kept name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verification {
+    /// It came from the peer that has this name.
+    RightPeer,
+    /// It came from another.
+    WrongPeer,
+    /// None came.
+    NoAnswer,
 }
 
 /// Keeps the name in `address` ("host:port"). `None` if there is nothing to look up.
@@ -114,11 +127,16 @@ fn name_and_port(address: &str) -> Option<(&str, u16)> {
 impl KeptName {
     /// Records whether the right peer answered on a connection to this name, and looks it up again if that is due.
     /// Returns whether the peer has moved: older connections may then lead to whoever has its former address.
-    pub fn note_verification(self: &Arc<Self>, is_right_peer: bool) -> bool {
+    pub fn note_verification(self: &Arc<Self>, verification: Verification) -> bool {
+        let is_right_peer = verification == Verification::RightPeer;
         let mut has_moved = false;
         self.record.send_modify(|record| {
             record.verified = record.connected.filter(|_| is_right_peer);
+            if verification == Verification::WrongPeer {
+                record.is_last_verified_taken |= record.connected == record.last_verified;
+            }
             if let Some(verified) = record.verified {
+                record.is_last_verified_taken = false;
                 let former = record.last_verified.replace(verified);
                 has_moved = former.is_some_and(|former| former != verified);
             }
@@ -164,9 +182,17 @@ impl KeptName {
             let error = record.last_lookup.as_ref().and_then(|it| it.error.clone());
             return Err(io::Error::other(error.unwrap_or_default()));
         }
-        let others = record.found.iter().copied();
-        let others = others.filter(|socket| Some(*socket) != record.verified);
-        Ok(record.verified.into_iter().chain(others).collect())
+        // A name server may be wrong, so the last verified address remains as the last resort.
+        let last_resort = record
+            .last_verified
+            .filter(|_| !record.is_last_verified_taken);
+        let mut sockets = Vec::from_iter(record.verified);
+        for socket in record.found.iter().copied().chain(last_resort) {
+            if !sockets.contains(&socket) {
+                sockets.push(socket);
+            }
+        }
+        Ok(sockets)
     }
 
     /// Starts a lookup, unless one is running. It has its own thread, so that no timeout of a caller ends it.
@@ -245,12 +271,17 @@ mod tests {
         let name = keep_with("two.test:1", |_| Ok(vec![socket(2, 0)])).expect("a name");
         let addresses = || async { resolve("two.test:7").await.expect("known") };
         note_connected("two.test:7", socket(1, 7));
-        assert!(!name.note_verification(true));
+        assert!(!name.note_verification(Verification::RightPeer));
         assert_eq!(addresses().await, [socket(1, 7), socket(2, 7)]);
-        name.note_verification(false);
+        name.note_verification(Verification::NoAnswer);
+        assert_eq!(addresses().await, [socket(2, 7), socket(1, 7)]);
+        name.note_verification(Verification::WrongPeer);
         assert_eq!(addresses().await, [socket(2, 7)]);
         note_connected("two.test:7", socket(2, 7));
-        assert!(name.note_verification(true), "it has moved");
+        assert!(
+            name.note_verification(Verification::RightPeer),
+            "it has moved"
+        );
     }
 
     #[tokio::test]
