@@ -1,5 +1,7 @@
 //! The detection of a master that has been without a leader for longer than an election takes. It is then not ready, and
 //! closes its event streams, which would otherwise look like those of a cluster in which nothing happens.
+//!
+//! A follower that hears a leader and gets no entries from it counts as without one.
 
 use std::time::Duration;
 
@@ -14,10 +16,14 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A leader in doubt counts as a leader: it is soon confirmed, or steps down.
 fn has_leader(cx: &MasterContext) -> bool {
-    !matches!(cx.leader(), CurrentLeader::Nowhere) || cx.gate.is_in_doubt()
+    match cx.leader() {
+        CurrentLeader::Here(_) => true,
+        CurrentLeader::There(_) => cx.consensus.write_outage().is_none(),
+        CurrentLeader::Nowhere => cx.gate.is_in_doubt(),
+    }
 }
 
-/// Whether this master has had no leader for too long. That ends at the first contact with one.
+/// Whether this master has had no leader for too long. That ends as soon as it has one again.
 pub(crate) fn is_lost(cx: &MasterContext) -> bool {
     let was_lost = *cx.is_leader_lost.borrow();
     was_lost && !has_leader(cx)

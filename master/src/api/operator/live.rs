@@ -99,7 +99,8 @@ impl OperatorContext for LiveContext {
     }
 
     fn writable(&self) -> Result<(), Unavailable> {
-        if leader_loss::is_lost(&self.api) {
+        let knows_leader = matches!(self.api.leader(), CurrentLeader::There(_));
+        if leader_loss::is_lost(&self.api) && !knows_leader {
             return Err(Unavailable(
                 "nothing can be written: this master has lost contact with the leader".to_owned(),
             ));
