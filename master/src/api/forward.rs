@@ -44,6 +44,9 @@ const FORWARDED_BY: HeaderName = HeaderName::from_static("regency-forwarded-by")
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("regency-request-id");
 /// Timeout for the start of the leader's response. Membership changes take longest.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+/// A connection on which no bytes of a request are acknowledged for this long is dead, or loses large packets. One more
+/// attempt then fits into [`LEADER_SEARCH_TIMEOUT`].
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
 /// Time limit for finding a reachable leader.
 const LEADER_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -203,7 +206,10 @@ impl Forwarder {
         unanswered: Arc<Notify>,
     ) -> Self {
         Self {
-            pool: Arc::new(Mutex::new((Term(0), http))),
+            pool: Arc::new(Mutex::new((
+                Term(0),
+                http.with_dead_peer_detection(UNACKNOWLEDGED_MAX),
+            ))),
             leadership: Arc::new(leadership),
             node,
             ids,
@@ -230,6 +236,13 @@ impl Forwarder {
             *client = client.with_own_connections();
         }
         client.clone()
+    }
+
+    /// What has killed one connection may have killed the idle ones too.
+    fn drop_idle_connections(&self) {
+        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, client) = &mut *pool;
+        *client = client.with_own_connections();
     }
 
     async fn attempt(
@@ -290,7 +303,8 @@ impl Forwarder {
         let response = self
             .client_for_current_term()
             .forward(leader, &path, &head, body, ANSWER_TIMEOUT)
-            .await?;
+            .await
+            .inspect_err(|_| self.drop_idle_connections())?;
         unanswered.0 = None;
         Ok(response)
     }

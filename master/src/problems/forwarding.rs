@@ -12,6 +12,8 @@ use crate::context::{CurrentLeader, MasterContext};
 const FORWARDING_NOTICE: &str = "forwarding-fails";
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Makes a probe fill packets, as a write does. It fits the smallest `--http-header-bytes-max`.
+const PADDING_BYTES: usize = 7000;
 
 /// Keeps the notice up to date for as long as the process runs.
 pub(super) async fn monitor(
@@ -28,7 +30,10 @@ pub(super) async fn monitor(
                 CurrentLeader::Nowhere => continue,
             };
             let http = cx.http.with_own_connections();
-            let Err(error) = http.get(&leader.http, "/health", PROBE_TIMEOUT).await else {
+            let padding = "0".repeat(PADDING_BYTES);
+            let headers = [("regency-padding", padding.as_str())];
+            let probe = http.get_with(&leader.http, "/health", &headers, PROBE_TIMEOUT);
+            let Err(error) = probe.await else {
                 break;
             };
             if matches!(cx.leader(), CurrentLeader::There(current) if current.node == leader.node) {

@@ -43,6 +43,7 @@ pub struct Http {
     agent_client: Client<Connector, Full<Bytes>>,
     tls: Tls,
     sockets: SocketShare,
+    unacknowledged_max: Option<Duration>,
     credentials: Option<Credentials>,
     cluster: Option<String>,
 }
@@ -82,6 +83,10 @@ impl Http {
     /// Like [`Self::new`], for a client that opens a connection only if `sockets` has room for it.
     #[must_use]
     pub fn with_sockets(tls: &Tls, sockets: SocketShare) -> Self {
+        Self::build(tls, sockets, None)
+    }
+
+    fn build(tls: &Tls, sockets: SocketShare, unacknowledged_max: Option<Duration>) -> Self {
         let client = |expected| {
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
@@ -90,6 +95,7 @@ impl Http {
                 .build(Connector {
                     tls: tls.connector(expected),
                     sockets: sockets.clone(),
+                    unacknowledged_max,
                 })
         };
         Self {
@@ -97,6 +103,7 @@ impl Http {
             agent_client: client(Expected::Agent),
             tls: tls.clone(),
             sockets,
+            unacknowledged_max,
             credentials: None,
             cluster: None,
         }
@@ -126,8 +133,19 @@ impl Http {
         Self {
             credentials: self.credentials.clone(),
             cluster: self.cluster.clone(),
-            ..Self::with_sockets(&self.tls, self.sockets.clone())
+            ..Self::build(&self.tls, self.sockets.clone(), self.unacknowledged_max)
         }
+    }
+
+    /// Like [`Self::with_own_connections`], for connections that fail if the other machine takes none of their bytes
+    /// for `time`. A response may still take any time.
+    #[must_use]
+    pub fn with_dead_peer_detection(&self, time: Duration) -> Self {
+        let detecting = Self {
+            unacknowledged_max: Some(time),
+            ..self.clone()
+        };
+        detecting.with_own_connections()
     }
 
     /// Returns a copy of this client whose requests a master passes on to this peer cluster.

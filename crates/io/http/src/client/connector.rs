@@ -3,11 +3,12 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use http::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
-use regency_runtime::net::{TcpStream, from_tokio};
+use regency_runtime::net::{TcpStream, enable_dead_peer_detection, from_tokio};
 use regency_runtime::sockets::{SocketPermit, SocketShare};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tower::Service;
@@ -24,6 +25,7 @@ type ConnectFuture = Pin<Box<dyn Future<Output = io::Result<TokioIo<Stream>>> + 
 pub(super) struct Connector {
     pub(super) tls: regency_tls::Connector,
     pub(super) sockets: SocketShare,
+    pub(super) unacknowledged_max: Option<Duration>,
 }
 
 impl Service<Uri> for Connector {
@@ -38,12 +40,15 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> ConnectFuture {
         let tls = self.tls.clone();
         let permit = self.sockets.try_acquire();
+        let unacknowledged_max = self.unacknowledged_max;
         Box::pin(async move {
             let permit = permit.ok_or_else(|| {
                 io::Error::other("the limit of open files allows no further connection")
             })?;
             let address = uri.authority().map_or("", |authority| authority.as_str());
-            let stream = tls.connect(address, || dial(&uri, address)).await?;
+            let stream = tls
+                .connect(address, || dial(&uri, address, unacknowledged_max))
+                .await?;
             Ok(TokioIo::new(Stream {
                 inner: stream,
                 _permit: permit,
@@ -52,14 +57,22 @@ impl Service<Uri> for Connector {
     }
 }
 
-async fn dial(uri: &Uri, address: &str) -> io::Result<TcpStream> {
+async fn dial(
+    uri: &Uri,
+    address: &str,
+    unacknowledged_max: Option<Duration>,
+) -> io::Result<TcpStream> {
     if regency_runtime::simulated() {
         return tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await?;
     }
     let host = uri.host().unwrap_or_default();
     let address = format!("{host}:{}", uri.port_u16().unwrap_or(DEFAULT_PORT));
     let stream = regency_runtime::dial::connect(&address, CONNECT_TIMEOUT).await;
-    stream.map(from_tokio).map_err(io::Error::other)
+    let stream = stream.map(from_tokio).map_err(io::Error::other)?;
+    if let Some(time) = unacknowledged_max {
+        enable_dead_peer_detection(&stream, time)?;
+    }
+    Ok(stream)
 }
 
 /// A connection to a master.
