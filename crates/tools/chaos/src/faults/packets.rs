@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{FaultEffect, FaultInjector};
 use crate::driver::{Driver, Kind, Member};
+use crate::history::OperationOutcome;
 use crate::namespaces::NetworkLink;
 use crate::packet_filter::LargePacketFilter;
 use crate::workload::operator;
@@ -86,14 +87,15 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 
     /// Has the leader replicate an entry that needs a full packet; those of the workload may all be small.
-    pub(super) async fn write_large_entry(&self, leader: Member) {
+    /// Returns whether it was committed.
+    pub(super) async fn write_large_entry(&self, leader: Member) -> bool {
         let weight = self.record.unique_register_value();
         let weights: Vec<_> = (0..LARGE_ENTRY_ROLES)
             .map(|n| json!({"role": format!("chaos-large-entry-{n:032}"), "weight": weight}))
             .collect();
         let call = json!({"type": "UPDATE_WEIGHTS", "update_weights": {"weight_infos": weights}});
-        // Its outcome does not matter: it is meant to get stuck, and the fault counts the lost packets.
-        operator::write(&self.http, &self.record, leader.id, &call).await;
+        let (outcome, _) = operator::write(&self.http, &self.record, leader.id, &call).await;
+        matches!(outcome, OperationOutcome::Written)
     }
 
     pub(super) async fn silence_name_server(

@@ -16,6 +16,8 @@ use crate::status::leader;
 
 /// Timeout for a master that an earlier step restarted to finish its start.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
+/// A leader hands over after a second of a stalled disk, and later at a stretched timing.
+const STALL_DEPOSES_WITHIN: Duration = Duration::from_secs(5);
 
 impl<D: Driver> FaultInjector<'_, D> {
     pub(super) async fn inject_switchable(
@@ -111,13 +113,18 @@ impl<D: Driver> FaultInjector<'_, D> {
         for target in &plan.targets {
             commands.begin(nemesis, *target).await?;
         }
-        if nemesis == Nemesis::LargePacketLoss {
-            self.write_large_entry(victim(plan)?).await;
-        }
+        let must_depose = match nemesis {
+            Nemesis::PartitionLeader | Nemesis::CablePull => true,
+            _ if self.record.masters().len() < 3 => false,
+            // A leader that leads on with a stuck entry has a real fault, which the check of liveness judges.
+            Nemesis::LargePacketLoss => self.write_large_entry(victim(plan)?).await,
+            Nemesis::DiskStall => duration >= STALL_DEPOSES_WITHIN,
+            _ => false,
+        };
         let since_us = self.record.now_us();
         self.hold(duration).await?;
-        // `state` may only show that a rule exists. A leader that is really cut off cannot commit.
-        if matches!(nemesis, Nemesis::PartitionLeader | Nemesis::CablePull)
+        // `state` may only show that a rule exists. A leader that really has the fault does not write on in its term.
+        if must_depose
             && self.record.has_written_since(since_us)
             && leader(&self.statuses().await).is_some_and(|it| it.term == old_leader.term)
             && let Some(target) = plan.targets.first()
