@@ -392,6 +392,23 @@ mod tests {
         assert_eq!(redirected_to(&HeaderMap::new()), None);
     }
 
+    /// A closed window counts as unacknowledged (`TCP_USER_TIMEOUT` in tcp(7)).
+    #[tokio::test]
+    async fn a_connection_that_takes_no_bytes_fails_before_the_timeout() {
+        let listener = std::net::TcpListener::bind((unique_address(), 0)).unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let http = Http::default().with_dead_peer_detection(Duration::from_millis(200));
+        let body = Bytes::from(vec![0; 32 << 20]);
+        let result = http
+            .with_own_connections()
+            .post(&address, "/", &[], body, PATIENCE)
+            .await;
+        assert!(
+            matches!(result, Err(RequestError::Lost { .. })),
+            "{result:?}"
+        );
+    }
+
     #[tokio::test]
     async fn without_room_for_a_socket_nothing_is_sent() {
         let listener = std::net::TcpListener::bind((unique_address(), 0)).unwrap();

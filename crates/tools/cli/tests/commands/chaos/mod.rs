@@ -251,19 +251,22 @@ fn a_command_that_fails_hangs_or_has_no_effect_makes_the_run_inconclusive() {
     let dir = tempfile::tempdir().expect("a directory");
     let (_own, members) = start_external_cluster(dir.path());
     let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
-    let scenario = "name = 'own'\nabout = 'by commands'\nfirst_after = '0s'\n\
-        [workload]\ntasks = false\nvisitors = 0\n\
-        [[nemesis]]\nkind = 'cable-pull'\nlasts = ['0s', '0s']\n";
-    std::fs::write(path("scenario.toml"), scenario).expect("a file");
     let marker = path("marker");
-    for (timeout_secs, rest, expected) in [
-        (30, "exit 7", "failed (exit status: 7)"),
-        (1, "sleep 600", "timed out after 1s"),
-        (30, "true", "had no effect: master"),
+    for (kind, seconds, timeout_secs, rest, expected) in [
+        ("cable-pull", 0, 30, "exit 7", "failed (exit status: 7)"),
+        ("cable-pull", 0, 1, "sleep 600", "timed out after 1s"),
+        ("cable-pull", 0, 30, "true", "had no effect: master"),
+        ("large-packet-loss", 0, 30, "true", "had no effect: master"),
+        ("disk-stall", 5, 30, "true", "had no effect: master"),
     ] {
+        let scenario = format!(
+            "name = 'own'\nabout = 'by commands'\nfirst_after = '0s'\n[workload]\ntasks = false\nvisitors = 0\n\
+             [[nemesis]]\nkind = '{kind}'\nlasts = ['{seconds}s', '{seconds}s']\n"
+        );
+        std::fs::write(path("scenario.toml"), scenario).expect("a file");
         let begin = format!("touch {marker}; {rest}");
         let file = format!(
-            "command_timeout_secs = {timeout_secs}\n{members}[[fault]]\nkinds = ['cable-pull']\nbegin = '{begin}'\n\
+            "command_timeout_secs = {timeout_secs}\n{members}[[fault]]\nkinds = ['{kind}']\nbegin = '{begin}'\n\
              end = 'rm {marker}'\nstate = '[ -e {marker} ] && echo on || echo off'\n"
         );
         std::fs::write(path("cluster.toml"), file).expect("a file");
@@ -278,7 +281,7 @@ fn a_command_that_fails_hangs_or_has_no_effect_makes_the_run_inconclusive() {
         assert_eq!(output.status.code(), Some(3), "{printed_text}");
         let (_, reasons) = printed_text.split_once("INCONCLUSIVE").expect("a result");
         assert!(
-            reasons.contains(&format!("'begin' of cable-pull {expected}")),
+            reasons.contains(&format!("'begin' of {kind} {expected}")),
             "{printed_text}"
         );
         assert!(reasons.contains(&begin), "{printed_text}");
