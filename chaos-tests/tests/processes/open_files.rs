@@ -47,25 +47,37 @@ async fn clients_leave_files_to_agents_and_to_the_log() {
 }
 
 #[tokio::test]
-async fn a_leader_without_descriptors_hands_over() {
+async fn a_leader_without_descriptors_hands_over_to_a_master_that_has_some() {
     if !has_programs(&["prlimit"]) {
         return;
     }
     let cluster = Cluster::start(&["--agents", "0"]).await;
     Operator::for_masters(cluster.masters()).healthy().await;
     let old = cluster.agreed_leader().await.node_id;
-    let pid = cluster.pid(Member::Master(old));
-    let lowered = std::process::Command::new("prlimit")
-        .args([format!("--pid={pid}"), "--nofile=3:".to_owned()])
-        .status();
-    assert!(lowered.expect("it runs").success());
-    let follower = &cluster.info(Member::Master(old % 3 + 1)).http;
+    // Among equals, the lowest id would be the successor.
+    let sound = if old == 3 { 2 } else { 3 };
+    for id in (1..=3).filter(|id| *id != sound) {
+        let pid = cluster.pid(Member::Master(id));
+        let lowered = std::process::Command::new("prlimit")
+            .args([format!("--pid={pid}"), "--nofile=3:".to_owned()])
+            .status();
+        assert!(lowered.expect("it runs").success());
+    }
+    let follower = &cluster.info(Member::Master(sound)).http;
     until("a follower gets a write committed", || async {
         let headers = [("content-type", "application/json")];
         let call = r#"{"type": "UPDATE_WEIGHTS", "update_weights": {"weight_infos": [{"role": "a", "weight": 2}]}}"#;
         let http = Http::default();
         let answer = http.post(follower, "/api/v1", &headers, call.into(), Duration::from_secs(2));
         answer.await.ok()?.status.is_success().then_some(())
+    })
+    .await;
+    until("the problem is listed", || async {
+        let problems = Http::default()
+            .get(follower, "/regency/problems", PATIENCE)
+            .await;
+        let message = format!("master {old} has no free file descriptors");
+        problems.ok()?.text().contains(&message).then_some(())
     })
     .await;
 }

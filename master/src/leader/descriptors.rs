@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use rustix::io::Errno;
+use regency_runtime::sockets::lacks_descriptors;
 use tokio::time::sleep;
 
 use super::{Leader, LeaderWatch};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
-/// Samples in a row without a descriptor that lead to a transfer.
-const SAMPLES_BEFORE_TRANSFER: u32 = 4;
-/// Pause after a transfer, which also slows the rotation among masters that all lack descriptors.
+/// Samples in a row without a descriptor that lead to a transfer. They outlast the interval of the others' reports.
+const SAMPLES_BEFORE_TRANSFER: u32 = 6;
+/// Pause after a transfer, which may have failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until this master stops.
@@ -30,10 +30,10 @@ pub(crate) async fn monitor(mut leaders: LeaderWatch) {
     }
 }
 
-/// Waits for a lasting lack of descriptors. Returns `false` if the term ends first.
+/// Waits for a lasting lack of descriptors, and a successor that has some. Returns `false` if the term ends first.
 async fn lack_lasts_in_term(leader: &Leader) -> bool {
     let mut n_lacking = 0;
-    while n_lacking < SAMPLES_BEFORE_TRANSFER {
+    while n_lacking < SAMPLES_BEFORE_TRANSFER || !has_better_successor(leader) {
         tokio::select! {
             biased;
             () = leader.term_ended() => return false,
@@ -48,11 +48,16 @@ async fn lack_lasts_in_term(leader: &Leader) -> bool {
     true
 }
 
-fn lacks_descriptors() -> bool {
-    let errno = std::io::pipe()
-        .err()
-        .and_then(|error| Errno::from_io_error(&error));
-    matches!(errno, Some(Errno::MFILE | Errno::NFILE))
+/// Without one, the leader at least serves its open connections.
+fn has_better_successor(leader: &Leader) -> bool {
+    let consensus = &leader.consensus;
+    consensus.members().members.iter().any(|member| {
+        let report = consensus.member_report(member.node);
+        let could_lead = member.voter && member.alive == Some(true) && member.fault.is_none();
+        could_lead
+            && member.node != consensus.node()
+            && !report.is_some_and(|it| it.lacks_descriptors)
+    })
 }
 
 async fn transfer(leader: &Leader) {

@@ -26,6 +26,7 @@ pub(super) struct MasterObservations {
     /// The problems that make the health report unhealthy.
     pub(super) replication_problems: Vec<Problem>,
     pub(super) slow_leader: Option<Problem>,
+    pub(super) lacks_of_descriptors: Vec<Problem>,
     /// A master that agents reach, while none reaches the leader.
     pub(super) reachable_master: Option<NodeId>,
     pub(super) voters: usize,
@@ -42,6 +43,7 @@ pub(super) fn master_subject(node: NodeId) -> String {
 pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Problem> {
     let mut problems = masters.replication_problems.clone();
     problems.extend(masters.slow_leader.clone());
+    problems.extend(masters.lacks_of_descriptors.clone());
     add_cluster_wide_problems(masters, state, &mut problems);
     for (node, report) in &masters.reports {
         problems.extend(peers::problem_from_notice(

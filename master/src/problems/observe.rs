@@ -45,14 +45,15 @@ pub(crate) fn current(
     let refused_agents = leader.refused_agents().current(cx.clock.monotonic_ms());
     let reachable_master = *leader.reachable_master.borrow();
     let catalog = &cx.services.catalog(consensus);
+    let topology = topology(consensus, &members, &health);
     list(&Observations {
         state: &applied.state,
         stats: &stats,
         now: consensus.cluster_time().unwrap_or(applied.state.now()),
         masters: MasterObservations {
             replication_problems: replication_problems(cx),
-            slow_leader: topology(consensus, &members, &health)
-                .slow_leader(consensus.node(), consensus.timing().election_min),
+            lacks_of_descriptors: topology.lacks_of_descriptors().collect(),
+            slow_leader: topology.slow_leader(consensus.node(), consensus.timing().election_min),
             reachable_master,
             voters: health.voters,
             failures_tolerated: health.tolerates,

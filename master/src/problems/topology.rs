@@ -52,6 +52,25 @@ impl Topology {
         })
     }
 
+    pub(super) fn lacks_of_descriptors(&self) -> impl Iterator<Item = Problem> {
+        let lacks =
+            |place: &VoterPlace| place.report.as_ref().is_some_and(|it| it.lacks_descriptors);
+        self.0
+            .iter()
+            .filter(move |(_, place)| lacks(place))
+            .map(|(node, _)| {
+                let message = format!(
+                    "master {node} has no free file descriptors, and accepts no connections"
+                );
+                problem(
+                    ProblemArea::Masters,
+                    "open-files-low",
+                    master_subject(*node),
+                    message,
+                )
+            })
+    }
+
     /// The time in which enough other voters answer one for a commit. Learners do not count.
     fn round_trip_to_majority(&self, place: &VoterPlace) -> Option<Duration> {
         let is_writing = |node| self.0.get(node).is_some_and(|other| other.is_writing);

@@ -170,7 +170,14 @@ impl PeerStatuses {
             unreached: missed.keys().copied().collect(),
             round_trips: vitals.timing().round_trips(),
             log_write: vitals.disk_stall(),
+            lacks_descriptors: regency_runtime::sockets::lacks_descriptors(),
         }
+    }
+
+    /// Whether another member reports that it accepts no connections.
+    pub(crate) fn lacks_descriptors(&self, node: NodeId) -> bool {
+        self.member_report(node)
+            .is_some_and(|it| it.lacks_descriptors)
     }
 
     /// Whether another member reports that it leads and serves, and still responds.

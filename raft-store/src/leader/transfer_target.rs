@@ -19,6 +19,7 @@ struct TransferCandidate {
     /// Time since the candidate's last response.
     silent_for: Duration,
     has_disk_space: bool,
+    has_descriptors: bool,
     /// The last entry that is durable there.
     index: u64,
 }
@@ -45,6 +46,7 @@ pub(crate) fn transfer_target(
             node: NodeId(voter),
             silent_for: last_response.elapsed(),
             has_disk_space: peer_statuses.has_disk_space(NodeId(voter)),
+            has_descriptors: !peer_statuses.lacks_descriptors(NodeId(voter)),
             index: replication.get(&voter)?.as_ref()?.index,
         })
     });
@@ -62,7 +64,7 @@ pub(super) fn has_follower_ahead(raft: &Raft) -> bool {
     })
 }
 
-/// Picks the best candidate: responsive ones first, then those with free disk space, then the one with the longest log.
+/// Picks the best candidate: responsive ones first, then those with free disk space and descriptors, then the one with the longest log.
 fn best(candidates: impl Iterator<Item = TransferCandidate>, timing: &Timing) -> Option<NodeId> {
     let alive = candidates.filter(|candidate| candidate.silent_for <= timing.member_silence_max());
     alive
@@ -72,6 +74,7 @@ fn best(candidates: impl Iterator<Item = TransferCandidate>, timing: &Timing) ->
             (
                 is_responsive,
                 candidate.has_disk_space,
+                candidate.has_descriptors,
                 candidate.index,
                 candidate.node,
             )
@@ -90,6 +93,7 @@ mod tests {
             node: NodeId(node),
             silent_for,
             has_disk_space,
+            has_descriptors: true,
             index,
         };
         let now = Duration::from_millis(10);

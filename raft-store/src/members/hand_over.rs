@@ -61,7 +61,8 @@ impl Consensus {
         }
     }
 
-    /// Returns the live voter with the least lag among `remaining_voters`, other than this master.
+    /// Returns the live voter with the least lag among `remaining_voters`, other than this master. One that accepts
+    /// no connections comes last.
     fn best_transfer_target(
         &self,
         members: &Members,
@@ -77,6 +78,7 @@ impl Consensus {
         candidates
             .min_by_key(|member| {
                 (
+                    self.peer_statuses().lacks_descriptors(member.node),
                     !member.has_caught_up,
                     member.lag_entries.unwrap_or(u64::MAX),
                     member.node,

@@ -1,4 +1,4 @@
-//! The report of a master on its links and its disk, which no other master can observe.
+//! The report of a master on its links, disk and descriptors, which no other master can observe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_types::NodeId;
 
-/// One master's view of its links and its disk.
+/// One master's view of its links, disk and descriptors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberReport {
     /// The members that did not answer its last probe.
@@ -15,6 +15,8 @@ pub struct MemberReport {
     pub round_trips: BTreeMap<NodeId, Duration>,
     /// The age of its unfinished write of the log; zero if there is none.
     pub log_write: Duration,
+    /// Whether it has no free file descriptor. It then replicates on its open connections, but accepts no client.
+    pub lacks_descriptors: bool,
 }
 
 impl MemberReport {
@@ -27,6 +29,7 @@ impl MemberReport {
                 .map(|it| (NodeId(it.node_id), Duration::from_micros(it.median_us)))
                 .collect(),
             log_write: Duration::from_micros(report.log_write_us),
+            lacks_descriptors: report.lacks_descriptors,
         }
     }
 
@@ -43,6 +46,7 @@ impl MemberReport {
                 })
                 .collect(),
             log_write_us: us(self.log_write),
+            lacks_descriptors: self.lacks_descriptors,
         }
     }
 }

@@ -5,6 +5,17 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use rustix::io::Errno;
+
+/// Whether this process, or its machine, is at the limit of open files.
+#[must_use]
+pub fn lacks_descriptors() -> bool {
+    let errno = std::io::pipe()
+        .err()
+        .and_then(|error| Errno::from_io_error(&error));
+    matches!(errno, Some(Errno::MFILE | Errno::NFILE))
+}
+
 /// The sockets that all shares together may have open.
 #[derive(Debug, Clone)]
 pub struct SocketBudget(Arc<Mutex<Usage>>);
