@@ -42,8 +42,22 @@ struct NameRecord {
     last_verified: Option<SocketAddr>,
     /// Whether another peer has answered there since.
     is_last_verified_taken: bool,
+    /// Addresses that took a connection on which the peer did not answer, the latest last.
+    disappointing: Vec<SocketAddr>,
     running_since: Option<Instant>,
     last_lookup: Option<FinishedLookup>,
+}
+
+impl NameRecord {
+    fn note_disappointment(&mut self, is_disappointing: bool) {
+        let connected = self.connected;
+        self.disappointing.retain(|socket| {
+            let is_known = self.found.contains(socket) || Some(*socket) == self.last_verified;
+            is_known && Some(*socket) != connected
+        });
+        self.disappointing
+            .extend(connected.filter(|_| is_disappointing));
+    }
 }
 
 #[derive(Debug)]
@@ -135,6 +149,7 @@ impl KeptName {
             if verification == Verification::WrongPeer {
                 record.is_last_verified_taken |= record.connected == record.last_verified;
             }
+            record.note_disappointment(!is_right_peer);
             if let Some(verified) = record.verified {
                 record.is_last_verified_taken = false;
                 let former = record.last_verified.replace(verified);
@@ -192,6 +207,8 @@ impl KeptName {
                 sockets.push(socket);
             }
         }
+        // The first address that accepts is taken, so one that accepts in vain must let the others have their turn.
+        sockets.sort_by_key(|socket| record.disappointing.iter().position(|it| it == socket));
         Ok(sockets)
     }
 
@@ -282,6 +299,18 @@ mod tests {
             name.note_verification(Verification::RightPeer),
             "it has moved"
         );
+    }
+
+    #[tokio::test]
+    async fn an_address_that_accepts_in_vain_goes_last() {
+        let name =
+            keep_with("four.test:1", |_| Ok(vec![socket(1, 0), socket(2, 0)])).expect("a name");
+        for first in [1, 2, 1] {
+            let addresses = resolve("four.test:7").await.expect("known");
+            assert_eq!(addresses, [socket(first, 7), socket(3 - first, 7)]);
+            note_connected("four.test:7", addresses[0]);
+            name.note_verification(Verification::NoAnswer);
+        }
     }
 
     #[tokio::test]
