@@ -249,6 +249,20 @@ pub(in crate::api) async fn transfer_leader(
         .consensus
         .transfer_leadership(transfer.to.map(NodeId))
         .await;
+    let successor = cx
+        .consensus
+        .leadership()
+        .borrow()
+        .leader
+        .as_ref()
+        .map(|it| it.node.0);
+    if let (Ok(_), Some(target), Some(successor)) = (&result, transfer.to, successor)
+        && successor != target
+    {
+        let message =
+            format!("master {target} did not take over; master {successor} leads instead");
+        return error_response(StatusCode::CONFLICT, code::NOT_HANDED_OVER, message);
+    }
     change_response(&cx, uri, result.map(drop))
 }
 
