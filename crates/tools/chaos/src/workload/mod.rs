@@ -18,7 +18,7 @@ mod watchers;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -75,10 +75,12 @@ impl Clients {
     ) -> Self {
         let (phase, phase_receiver) = watch::channel(Phase::Running);
         let mut rng = StdRng::seed_from_u64(seed);
+        // An earlier run with this seed may have left its registers in the cluster.
+        let start_secs = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as u32;
         let mut spawner = ClientSpawner {
             recorder,
             workload,
-            run_name: format!("chaos-{:08x}", rng.random::<u32>()),
+            run_name: format!("chaos-{:08x}", rng.random::<u32>() ^ start_secs),
             rng,
             addresses,
             ledger_dir,
