@@ -31,6 +31,9 @@ use crate::timing::Timing;
 
 /// Delays up to a timeout divided by this are tolerated.
 const TOLERANCE_DIVISOR: u32 = 3;
+/// A new leader waits for progress this many times shorter, for as long as others would wait. It may share the fault of
+/// its predecessor, it has few clients to lose, and the voters have just shown that their disks work.
+const NEW_LEADER_DIVISOR: u32 = 3;
 
 /// The timing in force. Read without a lock, also by the watchdog.
 #[derive(Debug)]
@@ -120,6 +123,17 @@ impl AdaptiveTiming {
     /// See [`Timing::stall_max`].
     pub(crate) fn stall_max(&self) -> Duration {
         self.for_log_syncs().stall_max()
+    }
+
+    /// Returns how long a leader of this age waits for progress before it gives way. Slow syncs do not lengthen the
+    /// whole wait: within it, a follower with a busy disk reports that, and is no reason to give way.
+    pub(crate) fn give_way_after(&self, led_for: Duration) -> Duration {
+        let whole = self.in_force().stall_max();
+        if led_for < whole {
+            whole.min(self.stall_max() / NEW_LEADER_DIVISOR)
+        } else {
+            whole
+        }
     }
 
     /// Returns the median round trip to each member that has answered often enough.

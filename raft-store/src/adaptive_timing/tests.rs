@@ -89,3 +89,15 @@ fn heartbeat_and_lease_stretch_only_as_far_as_every_follower_does() {
     timing.note_follower_level(NodeId(3), 1);
     assert_eq!(timing.in_force(), configured.stretched(1));
 }
+
+#[test]
+fn slow_syncs_of_its_own_keep_no_leader_in_office_that_cannot_commit() {
+    let timing = lan();
+    let waits = || [Duration::ZERO, 60 * SECOND].map(|led_for| timing.give_way_after(led_for));
+    assert_eq!(waits(), [SECOND, 3 * SECOND]);
+    for _ in 0..10 {
+        timing.note_sync(2 * SECOND);
+    }
+    assert!(timing.stall_max() >= 12 * SECOND);
+    assert_eq!(waits(), [3 * SECOND; 2]);
+}

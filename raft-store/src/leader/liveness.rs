@@ -15,9 +15,6 @@ use crate::metrics;
 use crate::network::{ContactPhase, Peers};
 use crate::types::{TypeConfig, Vote, is_majority};
 
-/// A new leader waits for progress this many times shorter, for as long as others would wait. It may share the fault of
-/// its predecessor, it has few clients to lose, and the voters have just shown that their disks work.
-const NEW_LEADER_DIVISOR: u32 = 3;
 /// Maximum number of times that the wait for progress is doubled.
 const DOUBLINGS_MAX: u32 = 5;
 
@@ -142,13 +139,10 @@ impl LeaderLiveness {
     fn times(&self, core: &RaftMetrics<TypeConfig>) -> StepDownTimes {
         // At least as long as the timing by which the watchdog ends the session, so the silence does not begin before.
         let timing = self.timing.for_log_syncs();
-        let stall_max = self.timing.stall_max();
-        let is_new = self.led_for < stall_max;
-        let divisor = if is_new { NEW_LEADER_DIVISOR } else { 1 };
         let patience = 1 << self.fruitless_give_ways(core).min(DOUBLINGS_MAX);
         StepDownTimes {
             without_ack_max: timing.quorum_ack_age_max() + timing.doubt_max(),
-            stall_max: stall_max / divisor * patience,
+            stall_max: self.timing.give_way_after(self.led_for) * patience,
             silence: self.timing.time_to_elect(),
             contact: self.timing.longest_among_members().contact_time(),
         }
