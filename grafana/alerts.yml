@@ -382,6 +382,24 @@ groups:
           description: It gets no offers, and what its tasks write may be lost. Free or repair the disk of its work directory.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-disk-fault.md'
 
+      - alert: RegencyAgentUnfit
+        expr: regency_agent_faults{fault!~"disk-.*|docker-.*"} == 1 unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Agent {{ $labels.instance }} has the fault {{ $labels.fault }}
+          description: It gets no offers. Its tasks go on, and its /health has the cause.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-unfit.md'
+
+      - alert: RegencyAgentStepOverdue
+        expr: regency_agent_steps_overdue > 0 unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A launch or the end of a task hangs on agent {{ $labels.instance }}
+          description: The status names the task and the step. Look for a hung disk or share on that machine.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-step-overdue.md'
+
       - alert: RegencyDockerUnreachable
         expr: regency_agent_docker_unreachable == 1 unless on() regency:page:firing
         for: 5m

@@ -107,6 +107,39 @@ tests:
           - { labels: '{alertname="RegencyAgentDiskFault"}', value: 1 }
       - { expr: *firing, eval_time: 9m }
 
+  # One agent has no process ids for five minutes, and a kill hangs on another.
+  - interval: 15s
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x1000 }
+      - { series: 'up{job="regency-master", instance="m2"}', values: 1x1000 }
+      - { series: 'up{job="regency-master", instance="m3"}', values: 1x1000 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x1000 }
+      - { series: 'regency_raft_is_leader{instance="m2"}', values: 0x1000 }
+      - { series: 'regency_raft_is_leader{instance="m3"}', values: 0x1000 }
+      - { series: 'regency_agent_faults{instance="a1", fault="no-processes"}', values: 0x3 1x29 0x100 }
+      - { series: 'regency_agent_faults{instance="a2", fault="restarting"}', values: 0x3 1x15 0x100 }
+      - { series: 'regency_agent_steps_overdue{instance="a2"}', values: 0x3 2x29 0x100 }
+    alert_rule_test:
+      - alertname: RegencyAgentUnfit
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { instance: a1, fault: no-processes, severity: warning }
+            exp_annotations:
+              summary: Agent a1 has the fault no-processes
+              description: It gets no offers. Its tasks go on, and its /health has the cause.
+              runbook_url: deploy/runbooks/agent-unfit.md
+      - alertname: RegencyAgentStepOverdue
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { instance: a2, severity: warning }
+            exp_annotations:
+              summary: A launch or the end of a task hangs on agent a2
+              description: The status names the task and the step. Look for a hung disk or share on that machine.
+              runbook_url: deploy/runbooks/agent-step-overdue.md
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m45s }
+      - { expr: *firing, eval_time: 9m }
+
   # The Docker daemon of one agent does not answer for five minutes, that of another for a moment.
   - interval: 15s
     input_series:

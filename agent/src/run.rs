@@ -40,9 +40,11 @@ use crate::containerizer::gc;
 use crate::containerizer::gpus::GpuAllocator;
 use crate::containerizer::isolation::{self, Isolation, Isolator};
 use crate::containerizer::launcher::{
-    ForkServer, LaunchContext, PreparedShim, Shim, ShimProgram, strays,
+    ForkServer, LaunchContext, PreparedShim, Shim, ShimProgram, UnwrittenFiles, strays,
 };
 use crate::containerizer::operator_containers::{self, Containers};
+use crate::containerizer::restart_loop;
+use crate::containerizer::self_test::{self, SelfTest};
 use crate::containerizer::tasks::{self, TaskEvent, Tasks};
 use crate::containerizer::volumes::{self, VolumeRules};
 use crate::flags::{AgentFlags, OperatorFlags};
@@ -154,6 +156,7 @@ pub async fn run_until(
     }
     spawn_disk_watchers(&mut background, &flags, &context, &senders);
     spawn_docker_watchers(&mut background, &context, &senders);
+    spawn_fitness_watchers(&mut background, &context);
     let polling = discovery::watch(Arc::clone(&context), senders.view_requests.clone());
     background.spawn_infallible("discovery", polling);
     let api = operator::OperatorContext::new(
@@ -245,6 +248,9 @@ impl Startup {
             work_dir_id: mountinfo::directory_id(directory.root())
                 .context("cannot find the mount of --work-dir")?,
             faults: Arc::default(),
+            self_test: SelfTest::default(),
+            steps: Arc::default(),
+            unwritten_files: Arc::new(UnwrittenFiles::listen(epoch)),
             discovery: DiscoveryClient::new(flags.upstreams_timeout),
             shim_program,
             epoch,
@@ -461,6 +467,7 @@ fn constants(
         security: Some(security.clone()),
         docker_stop_timeout: flags.docker.docker_stop_timeout.map(duration_ms),
         faults: Arc::clone(&context.faults),
+        steps: Arc::clone(&context.steps),
         discovery: Arc::clone(&context.discovery.status),
         support: ContainerSupport {
             abilities: abilities::supported(&context.isolation, context.docker.is_some()),
@@ -501,6 +508,13 @@ fn spawn_disk_watchers(
         let events = senders.tasks.clone();
         background.spawn_infallible("disk", disk_usage::run(paths, quota, usages, views, events));
     }
+}
+
+fn spawn_fitness_watchers(background: &mut TaskSet, context: &Arc<LaunchContext>) {
+    background.spawn_infallible("self-test", self_test::run(Arc::clone(context)));
+    background.spawn_infallible("steps", self_test::watch_steps(Arc::clone(context)));
+    let restarts = restart_loop::watch(context.paths.short_runs(), Arc::clone(&context.faults));
+    background.spawn_infallible("restarts", restarts);
 }
 
 fn spawn_docker_watchers(

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::disk_usage::{self, ContainerQuota, SandboxSize};
 use super::gc;
 use super::tasks::TaskEvent;
-use crate::os::removal;
+use crate::os::{files, removal};
 use crate::state::faults::{Fault, Faults};
 use crate::state::view::ViewRequest;
 use crate::store::work_dir::Paths;
@@ -157,19 +157,18 @@ impl DiskWatch {
                 .write(true)
                 .open(self.paths.lock())
                 .await;
-            let write_error = probe.err().filter(|error| {
-                matches!(
-                    error.kind(),
-                    io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied
-                )
-            });
+            let write_error = probe.err().filter(files::is_read_only);
             let cause = write_error.map(|error| format!("cannot write in --work-dir: {error}"));
             self.faults.set(Fault::DiskReadOnly, cause);
-            let cause = match self.shortage().await {
-                Ok(shortage) => shortage.map(Shortage::describe),
-                Err(error) => Some(format!("{error:#}")),
-            };
-            self.faults.set(Fault::DiskFull, cause);
+            match self.shortage().await {
+                Ok(shortage) => self
+                    .faults
+                    .set(Fault::DiskFull, shortage.map(Shortage::describe)),
+                // The self-test reports a disk that fails.
+                Err(error) => {
+                    tracing::debug!(error = format!("{error:#}"), "cannot watch the disk")
+                }
+            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -11,6 +11,7 @@
 //! * [`gpus`]: the devices that each container gets. [`discovery`]: the stable ports of its upstreams.
 //! * [`fetch`]: downloads into sandboxes. [`volumes`]: host, sandbox and persistent volumes.
 //! * [`gc`]: removal of old sandboxes. [`disk_usage`]: disk quotas. [`disk_pressure`]: a full or read-only disk.
+//! * [`self_test`], [`restart_loop`]: the other faults of the machine.
 
 pub(crate) mod abilities;
 pub(crate) mod checks;
@@ -24,5 +25,7 @@ pub(crate) mod gpus;
 pub(crate) mod isolation;
 pub(crate) mod launcher;
 pub(crate) mod operator_containers;
+pub(crate) mod restart_loop;
+pub(crate) mod self_test;
 pub(crate) mod tasks;
 pub(crate) mod volumes;

@@ -27,11 +27,17 @@ pub(crate) const FAULT: &str = "fault";
 pub const LIMIT: &str = "limit";
 
 /// Values of the label [`FAULT`]. The masters get the same names.
-pub(crate) const FAULT_NAMES: [&str; 4] = [
+pub(crate) const FAULT_NAMES: [&str; 10] = [
     "disk-full",
     "disk-read-only",
     "disk-write-failed",
     "docker-unreachable",
+    "disk-failing",
+    "disk-stalled",
+    "no-descriptors",
+    "no-processes",
+    "address-lost",
+    "restarting",
 ];
 /// The kinds of notices about `regency discovery`; each is the name of a runbook.
 pub(crate) const DISCOVERY_NOTICE_KINDS: [&str; 3] =
@@ -98,6 +104,8 @@ regency_telemetry::catalogue! {
     DISK_FULL = "regency_agent_disk_full", FromZero, Process;
     /// 1 while the agent takes no new tasks because of this fault.
     FAULTS = "regency_agent_faults", FromZero, Process, [FAULT => FAULT_NAMES];
+    /// Preparations, downloads, kills and reads of a task's end that take too long.
+    STEPS_OVERDUE = "regency_agent_steps_overdue", FromZero, Process;
     /// 1 while the agent reports this problem of the `regency discovery` on its machine.
     DISCOVERY_NOTICES = "regency_agent_discovery_notices", FromZero, Process, [KIND => DISCOVERY_NOTICE_KINDS];
     /// Size of the checkpoint log.

@@ -180,6 +180,32 @@ pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     )
 }
 
+/// Whether a disk refuses writes.
+pub(crate) fn is_read_only(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied
+    )
+}
+
+/// Whether a disk, or the server behind it, has failed. That says nothing about the file.
+pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
+    use nix::libc::{ECONNABORTED, EIO, ENOTCONN, EROFS, ESTALE, ETIMEDOUT};
+    matches!(
+        error.raw_os_error(),
+        Some(EIO | EROFS | ESTALE | ETIMEDOUT | ENOTCONN | ECONNABORTED)
+    )
+}
+
+/// Whether descriptors, process ids or memory were lacking.
+pub(crate) fn is_lack_of_resources(error: &io::Error) -> bool {
+    use nix::libc::{EAGAIN, EMFILE, ENFILE, ENOMEM};
+    matches!(
+        error.raw_os_error(),
+        Some(EMFILE | ENFILE | EAGAIN | ENOMEM)
+    )
+}
+
 /// Makes the entry of `path` in its directory durable.
 ///
 /// # Errors

@@ -25,6 +25,7 @@ use super::protocol::constants::{ENTER_FLAG, INIT_FLAG};
 use super::protocol::limit_file::limitation;
 use super::protocol::sandbox_path::SandboxPath;
 use super::protocol::spec::{CommandSpec, ContainerSpec, Program};
+use crate::os::files;
 use crate::os::process::{is_single_threaded, run_as, spawn_with_setup};
 
 /// Status of a command that could not be started at all, as Mesos reports it.
@@ -89,10 +90,16 @@ pub(super) enum StartError {
 }
 
 impl StartError {
-    /// The cause to report to the agent if the container failed, and not the command itself.
+    /// The cause to report to the agent if the container or the machine failed, and not the command itself.
     pub(super) fn setup_failure(&self) -> Option<Limitation> {
-        let Self::NotEntered(why) = self else {
-            return None;
+        let why = match self {
+            Self::NotEntered(why) => why.clone(),
+            Self::Io(error)
+                if files::is_lack_of_resources(error) || files::is_disk_failure(error) =>
+            {
+                error.to_string()
+            }
+            Self::Io(_) => return None,
         };
         let message = format!("Failed to set up the container: {why}");
         Some(limitation(LimitationKind::Setup, message, Vec::new()))

@@ -26,12 +26,11 @@ use super::descendants;
 use super::handshake::{self, Signals, close_stdin};
 use super::oom::{OomWatcher, wait_for_oom_kill};
 use super::output::{self, Outputs, PipeCopiers};
-use super::protocol::constants::{RUNNING, STARTED_FILE};
+use super::protocol::constants::RUNNING;
 use super::protocol::exit_file;
 use super::protocol::spec::{ContainerSpec, Io};
 use super::status_files::{write_command_pid, write_oom_limitation};
 use super::streams::{Relay, start_attached};
-use crate::os::files;
 use crate::os::process::PidFd;
 
 /// How long the agent may take to read a command's remaining output after the command exits.
@@ -63,7 +62,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
                 Some(parent)
             }
         };
-        files::create_private(&folder.join(STARTED_FILE))?;
+        exit_file::mark_started(folder)?;
         let mut supervisor = Supervisor {
             folder,
             signals: &mut signals,

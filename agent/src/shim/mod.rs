@@ -8,7 +8,7 @@
 //! 2. The shim becomes the leader of a new session and replies `ready`.
 //! 3. The agent checkpoints the shim's process and sends `go`. If the socket closes instead, because the agent gave up
 //!    or died, the shim exits without running anything.
-//! 4. The shim creates the file `started`, starts the command, replies `running` and closes the socket. From here on it
+//! 4. The shim renames the file `waiting` to `started`, starts the command, replies `running` and closes the socket. From here on it
 //!    is independent of the agent.
 //! 5. When the command's first process ends, all descendants are killed, after a moment to exit if they were asked to.
 //!    Then the shim writes the file `exit` and ends.

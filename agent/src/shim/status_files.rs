@@ -15,7 +15,7 @@ use regency_agent_core::Limitation;
 use super::oom::OomWatcher;
 use super::output::log_line;
 use super::protocol::constants::{OUTPUT_FILE, TERMINATED_FILE};
-use super::protocol::{command_file, limit_file};
+use super::protocol::{command_file, limit_file, status_file};
 use crate::os::files;
 use crate::os::process::start_ticks;
 
@@ -32,7 +32,11 @@ pub(super) fn write_command_pid(folder: &Path, command: Pid) {
 
 /// Records that the command got SIGTERM. Must precede the exit file.
 pub(super) fn mark_terminated(folder: &Path) {
-    if let Err(error) = files::create_private(&folder.join(TERMINATED_FILE)) {
+    let path = folder.join(TERMINATED_FILE);
+    // Tried only once, since the kill waits for this.
+    if let Err(error) = files::create_private(&path)
+        && status_file::send_to_agent(&path, "").is_err()
+    {
         log_line(&format!(
             "cannot record that the command was terminated: {error}"
         ));

@@ -19,13 +19,12 @@ use super::descendants;
 use super::handshake::{self, Signals, close_stdin};
 use super::oom::{OomWatcher, wait_for_oom_kill};
 use super::output::{self, Outputs, PipeCopiers};
-use super::protocol::constants::{RUNNING, STARTED_FILE};
+use super::protocol::constants::RUNNING;
 use super::protocol::exit_file;
 use super::protocol::spec::CommandSpec;
 use super::status_files::{
     mark_terminated, sync_output_file, write_command_pid, write_limitation, write_oom_limitation,
 };
-use crate::os::files;
 
 /// Time that the remaining processes of a terminated command get after its first process has ended, which is often a
 /// shell that does not wait for them.
@@ -59,7 +58,7 @@ async fn run_command(
     mut socket: UnixStream,
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
-    files::create_private(&folder.join(STARTED_FILE))?;
+    exit_file::mark_started(folder)?;
     let mut oom_watcher = OomWatcher::watch(spec.confinement.memory.as_deref());
     let (mut command, mut copiers) = match start_with_output(spec) {
         Ok(started) => started,

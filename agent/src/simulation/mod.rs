@@ -56,6 +56,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         security: None,
         docker_stop_timeout: None,
         faults: Arc::default(),
+        steps: Arc::default(),
         discovery: Arc::default(),
         support: ContainerSupport {
             abilities: abilities::supported(&Isolation::measuring(), has_docker),

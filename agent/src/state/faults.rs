@@ -13,11 +13,31 @@ pub(crate) enum Fault {
     DiskReadOnly,
     DiskWriteFailed,
     DockerUnreachable,
+    DiskFailing,
+    DiskStalled,
+    NoDescriptors,
+    NoProcesses,
+    AddressLost,
+    Restarting,
 }
 
 impl Fault {
     fn name(self) -> &'static str {
         metrics::FAULT_NAMES[self as usize]
+    }
+
+    /// Whether it makes any launch fail, whatever the task.
+    const fn prevents_launches(self) -> bool {
+        match self {
+            Self::DiskFull
+            | Self::DiskReadOnly
+            | Self::DiskWriteFailed
+            | Self::DiskFailing
+            | Self::DiskStalled
+            | Self::NoDescriptors
+            | Self::NoProcesses => true,
+            Self::DockerUnreachable | Self::AddressLost | Self::Restarting => false,
+        }
     }
 }
 
@@ -52,6 +72,11 @@ impl Faults {
 
     pub(crate) fn has(&self, fault: Fault) -> bool {
         self.lock().contains_key(&fault)
+    }
+
+    /// Whether a launch that fails now does so for the agent's own cause.
+    pub(crate) fn prevent_launches(&self) -> bool {
+        self.lock().keys().any(|fault| fault.prevents_launches())
     }
 
     pub(crate) fn names(&self) -> Vec<String> {

@@ -182,6 +182,16 @@ impl Paths {
         self.root.join("meta/agent/lock")
     }
 
+    /// The file that the self-test writes.
+    pub(crate) fn self_test(&self) -> PathBuf {
+        self.root.join("meta/agent/self-test")
+    }
+
+    /// The file that counts the agent's last runs, if they were short.
+    pub(crate) fn short_runs(&self) -> PathBuf {
+        self.root.join("meta/agent/short-runs")
+    }
+
     /// The file with the last reported status of `regency discovery`.
     pub(crate) fn discovery(&self) -> PathBuf {
         self.root.join("meta/agent/discovery.json")

@@ -189,11 +189,11 @@ async fn an_agent_that_cannot_write_stops_tasks_starts_none_and_recovers() {
 
     std::fs::remove_file(foreign).expect("it is there");
     master.wait_for("old", old, "TASK_KILLED").await;
-    master.wait_for("late", late, "TASK_FAILED").await;
+    master.wait_for("late", late, "TASK_DROPPED").await;
     has_faults(&master, &[]).await;
     agent.restart(&master).await;
     let next = master.launch("next", "true");
     master.wait_for("next", next, "TASK_FINISHED").await;
-    assert_eq!(master.states("late", late), ["TASK_FAILED"]);
+    assert_eq!(master.states("late", late), ["TASK_DROPPED"]);
     agent.stop().await;
 }

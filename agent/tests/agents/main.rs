@@ -21,6 +21,7 @@ mod output_file;
 mod released;
 mod restarts;
 mod security;
+mod sick_machine;
 mod task_groups;
 mod tasks;
 mod upstreams;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 /// The kinds of notices; each is the name of a runbook.
-pub(crate) const NOTICE_KINDS: [&str; 11] = [
+pub(crate) const NOTICE_KINDS: [&str; 12] = [
+    "agent-step-overdue",
     "certificate-expired",
     "certificate-expires",
     "discovery-missing",

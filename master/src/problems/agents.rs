@@ -86,8 +86,10 @@ fn add_agent_problems(observations: &Observations<'_>, agent: &Agent, problems: 
     for fault in agent.spec.faults() {
         let runbook = if fault.starts_with("docker") {
             "docker-unreachable"
-        } else {
+        } else if fault.starts_with("disk") {
             "agent-disk-fault"
+        } else {
+            "agent-unfit"
         };
         add(
             runbook,
@@ -110,6 +112,9 @@ fn add_agent_problems(observations: &Observations<'_>, agent: &Agent, problems: 
     let notices = observations.agent_notices.get(&agent.id);
     // The agent reports these problems itself.
     for (runbook, text) in notices.into_iter().flatten() {
+        // The text of this one names a task, which may be another team's.
+        let is_hidden = runbook == "agent-step-overdue" && !observations.sees_frameworks;
+        let text = if is_hidden { "a step is overdue" } else { text };
         add(runbook, format!("agent {host}: {text}"));
     }
 }

@@ -27,13 +27,16 @@ use regency_wire::check_options::CheckOptions;
 use regency_wire::v1::{CommandInfo, TaskInfo};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::error::Elapsed;
 
 use crate::containerizer::docker;
 use crate::containerizer::launcher::{LaunchContext, ShimFolder};
 use crate::containerizer::tasks::{TaskEvent, check_spec};
 use crate::metrics;
+use crate::os::files;
 use crate::shim::docker::spec::DockerSpec;
 use crate::shim::protocol::spec::CommandSpec;
+use crate::state::faults::Fault;
 use crate::store::work_dir::container_name;
 
 use combined_health::{CombinedHealth, HealthReport};
@@ -258,7 +261,15 @@ impl PreparedCheck {
             self.container,
             self.command_spec.as_ref(),
         );
-        let (probe_result, explanation) = await_probe(probing, self.plan.timeout, id).await;
+        let outcome = tokio::time::timeout(self.plan.timeout, probing).await;
+        if let Ok(Err(error)) = &outcome
+            && self.is_agent_at_fault(error).await
+        {
+            tracing::info!(launch = %id, error = format!("{error:#}"), "check ignored: the agent cannot make it");
+            count_probe(self.kind, None);
+            return None;
+        }
+        let (probe_result, explanation) = explain_probe(outcome, self.plan.timeout, id);
         let has_passed = probe_result.is_some_and(ProbeResult::is_healthy);
         // In Docker the command runs through `docker exec`, which also fails when the daemon is down. A failure
         // therefore counts only if Docker confirms that the container is running.
@@ -284,15 +295,30 @@ impl PreparedCheck {
             _ => Input::CheckCompleted(id.clone(), check_result),
         })
     }
+
+    /// Whether a probe could not begin, and the agent's own test fails too. The task may be what lacks resources.
+    async fn is_agent_at_fault(&self, error: &anyhow::Error) -> bool {
+        let lacks_resources = error
+            .chain()
+            .filter_map(|it| it.downcast_ref::<std::io::Error>())
+            .any(files::is_lack_of_resources);
+        let is_command = matches!(self.plan.probe, Probe::Command(_));
+        if !is_command && !lacks_resources {
+            return false;
+        }
+        self.context.self_test.run_now().await;
+        let faults = &self.context.faults;
+        faults.has(Fault::NoDescriptors) || faults.has(Fault::NoProcesses)
+    }
 }
 
 /// Returns the result of a probe, or `None` after an error or a timeout, and a text that explains the outcome.
-async fn await_probe(
-    probing: impl Future<Output = anyhow::Result<ProbeResult>>,
+fn explain_probe(
+    outcome: Result<anyhow::Result<ProbeResult>, Elapsed>,
     timeout: Duration,
     id: &LaunchId,
 ) -> (Option<ProbeResult>, String) {
-    match tokio::time::timeout(timeout, probing).await {
+    match outcome {
         Ok(Ok(probe_result)) => (Some(probe_result), probe_result.to_string()),
         Ok(Err(error)) => {
             // Not a warning: it is normal that a task does not listen yet.

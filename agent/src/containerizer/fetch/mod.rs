@@ -23,12 +23,12 @@ use std::time::Duration;
 use anyhow::Context;
 use cap_std::fs::{Dir, Permissions, PermissionsExt};
 use regency_wire::v1::command_info::Uri;
-use tokio::sync::Semaphore;
 
 use crate::containerizer::launcher::ShimProgram;
 use crate::metrics;
 use crate::os::file_attributes::{FileAttributes, umask};
 use crate::shim::protocol::sandbox_path::SandboxPath;
+use crate::state::steps::StepPermits;
 use archive::Unpacking;
 use cache::{Cache, CacheKey};
 use reader::HostFileReader;
@@ -38,6 +38,8 @@ use target::DownloadFile;
 
 /// Limit of tasks whose files are fetched concurrently; more would only share the same network and disk.
 const FETCHING_MAX: usize = 16;
+/// A task whose files take longer lets the next begin.
+const PERMIT_TIME_MAX: Duration = Duration::from_secs(30);
 /// The timeout for connecting to a server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Mode of an executable.
@@ -74,7 +76,7 @@ pub(crate) struct Fetcher {
     shim: ShimProgram,
     http: reqwest::Client,
     cache: Arc<Cache>,
-    permits: Semaphore,
+    permits: StepPermits,
 }
 
 impl Fetcher {
@@ -98,7 +100,7 @@ impl Fetcher {
             shim,
             http,
             cache: Arc::new(cache),
-            permits: Semaphore::new(FETCHING_MAX),
+            permits: StepPermits::new(FETCHING_MAX, PERMIT_TIME_MAX),
         })
     }
 
@@ -114,7 +116,6 @@ impl Fetcher {
         if uris.is_empty() {
             return Ok(());
         }
-        // The semaphore is never closed, so this cannot fail.
         let _permit = self.permits.acquire().await;
         let sandbox = destination
             .sandbox

@@ -10,15 +10,18 @@ use tokio::sync::Notify;
 
 use super::fork_server::ForkServer;
 use super::program::ShimProgram;
+use super::unwritten_files::UnwrittenFiles;
 use crate::containerizer::discovery::DiscoveryClient;
 use crate::containerizer::docker::Docker;
 use crate::containerizer::gpus::{GpuAllocator, VisibleGpus};
 use crate::containerizer::isolation::{DiskUsages, Isolation};
+use crate::containerizer::self_test::SelfTest;
 use crate::containerizer::volumes::VolumeRules;
 use crate::flags::AllowedCapabilities;
 use crate::security::tokens::TokenKey;
 use crate::shim::protocol::spec::OutputLimits;
 use crate::state::faults::Faults;
+use crate::state::steps::Steps;
 use crate::store::work_dir::Paths;
 
 /// Built when the agent starts, and unchanged until it ends.
@@ -28,6 +31,9 @@ pub(crate) struct LaunchContext {
     /// Distinguishes the work directory from those of agents that have the same path in other mount namespaces.
     pub(crate) work_dir_id: String,
     pub(crate) faults: Arc<Faults>,
+    pub(crate) self_test: SelfTest,
+    pub(crate) steps: Arc<Steps>,
+    pub(crate) unwritten_files: Arc<UnwrittenFiles>,
     pub(crate) discovery: DiscoveryClient,
     /// The executable of shims, the processes that supervise commands.
     pub(crate) shim_program: ShimProgram,

@@ -4,10 +4,9 @@
 use regency_agent_core::ContainerId;
 
 use super::context::LaunchContext;
+pub(super) use crate::shim::protocol::constants::AGENT_EPOCH as EPOCH;
 use crate::store::work_dir::container_name;
 
-/// The agent's *epoch*: the id of its checkpoint log, which changes when the agent starts without its checkpoints.
-pub(super) const EPOCH: &str = "REGENCY_AGENT_EPOCH";
 /// The agent's HTTP address.
 pub(super) const ADDRESS: &str = "REGENCY_AGENT_ADDRESS";
 /// The agent's work directory.

@@ -19,6 +19,7 @@ mod program;
 mod shim;
 mod start;
 pub(crate) mod strays;
+mod unwritten_files;
 
 pub(crate) use context::LaunchContext;
 pub(crate) use error::SetupError;
@@ -28,3 +29,4 @@ pub(crate) use markers::EnvMarkers;
 pub(crate) use program::ShimProgram;
 pub(crate) use shim::{RecoveredShim, Shim, ShimSocket};
 pub(crate) use start::{PreparedShim, START_TIMEOUT, shim_command, start};
+pub(crate) use unwritten_files::UnwrittenFiles;

@@ -11,14 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use regency_agent_core::{Exit, ProcessRef};
+use regency_agent_core::ProcessRef;
 use rustix::io::Errno;
 use rustix::process::Signal;
 use tokio::io::AsyncReadExt;
 use tokio::process::Child;
 
 use super::context::LaunchContext;
-use super::folder::ShimFolder;
+use super::folder::{ShimEnd, ShimFolder};
 use crate::os::process::PidFd;
 use crate::shim::protocol::constants::{DESTROY_SIGNAL, GO, RUNNING};
 use crate::shim::protocol::termination::Termination;
@@ -49,12 +49,13 @@ struct Process {
     _child: Option<Child>,
     /// Whether this run of the agent sent it SIGTERM.
     was_term_sent: AtomicBool,
+    read_end: fn(&ShimFolder) -> io::Result<ShimEnd>,
 }
 
 /// The state of a shim at the agent's restart.
 #[derive(Debug)]
 pub(crate) enum RecoveredShim {
-    /// It runs, or it is gone and its Docker container may still run.
+    /// It runs, or its Docker container may, or its folder cannot be read yet.
     Alive(Shim),
     /// It is gone, and this is how its command ended.
     Ended(Termination),
@@ -73,6 +74,7 @@ impl Shim {
             pidfd: Some(pidfd),
             _child: child,
             was_term_sent: AtomicBool::new(false),
+            read_end: ShimFolder::read_end,
         };
         Self {
             process: Arc::new(process),
@@ -89,32 +91,27 @@ impl Shim {
         process: ProcessRef,
         folder: ShimFolder,
     ) -> io::Result<RecoveredShim> {
-        if process.boot != context.boot {
-            // The host has rebooted. A recorded exit counts, unless the shutdown caused it.
-            let end = folder
-                .recorded_termination()
-                .filter(|_| !folder.has_received_sigterm());
-            return Ok(RecoveredShim::Ended(end.unwrap_or(Exit::Lost.into())));
-        }
-        let pidfd = PidFd::open_same(process.pid, process.start_ticks)?;
-        if pidfd.is_none() {
-            let end = folder.collect_termination();
-            // A Docker container does not end with its shim.
-            let may_still_run = end.exit == Exit::Lost && folder.is_docker();
-            if !may_still_run {
-                let is_own_exit = !folder.has_received_sigterm();
-                return Ok(RecoveredShim::Ended(if is_own_exit {
-                    end
-                } else {
-                    end.with_success_as_sigterm()
-                }));
-            }
+        let (pidfd, read_end): (_, fn(&ShimFolder) -> _) = if process.boot == context.boot {
+            let pidfd = PidFd::open_same(process.pid, process.start_ticks)?;
+            (pidfd, ShimFolder::read_end)
+        } else {
+            (None, ShimFolder::read_end_after_reboot)
+        };
+        // After an error, the shim's watcher tries again.
+        if pidfd.is_none()
+            && let Ok(end) = read_end(&folder)
+            && !end.may_still_run
+        {
+            let was_term_sent = false;
+            let end = judge_sigterm(end, was_term_sent);
+            return Ok(RecoveredShim::Ended(end.termination));
         }
         let process = Process {
             id: process,
             pidfd,
             _child: None,
             was_term_sent: AtomicBool::new(false),
+            read_end,
         };
         Ok(RecoveredShim::Alive(Self {
             process: Arc::new(process),
@@ -162,7 +159,7 @@ impl Shim {
     /// Waits until a recovered shim has started its command; `false` if the shim exits first.
     pub(crate) async fn started(&self) -> bool {
         let started = async {
-            while !self.folder.has_run() {
+            while !self.folder.observe(ShimFolder::has_run).await {
                 tokio::time::sleep(STARTED_POLL_INTERVAL).await;
             }
         };
@@ -173,20 +170,11 @@ impl Shim {
     }
 
     /// Waits for the shim to exit, and returns how its command ended.
-    pub(crate) async fn ended(&self) -> Termination {
+    pub(crate) async fn ended(&self) -> ShimEnd {
         self.exited().await;
-        let folder = Arc::clone(&self.folder);
         let was_term_sent = self.process.was_term_sent.load(Ordering::Relaxed);
-        let end = move || {
-            if !was_term_sent && folder.has_received_sigterm() {
-                folder.collect_termination().with_success_as_sigterm()
-            } else {
-                folder.collect_termination()
-            }
-        };
-        let end = tokio::task::spawn_blocking(end).await;
-        // The blocking task fails only if it panics.
-        end.unwrap_or(Exit::Lost.into())
+        let end = self.folder.observe(self.process.read_end).await;
+        judge_sigterm(end, was_term_sent)
     }
 
     async fn exited(&self) {
@@ -201,6 +189,13 @@ impl Shim {
             tracing::error!(container_id = name, %error, "cannot watch {kind} process");
         }
     }
+}
+
+fn judge_sigterm(mut end: ShimEnd, was_term_sent: bool) -> ShimEnd {
+    if end.has_received_sigterm && !was_term_sent {
+        end.termination = end.termination.with_success_as_sigterm();
+    }
+    end
 }
 
 /// The agent's end of the socket to a shim that it started. When it is dropped before the command may run, the

@@ -30,7 +30,7 @@ use crate::os::process::PATH_DEFAULT;
 use crate::os::process::{PidFd, start_ticks};
 use crate::shim::protocol::confinement::Confinement;
 use crate::shim::protocol::constants::{
-    LOG_FILE, LOG_FORMAT, READY, SHIM_MARK, TOKEN_REQUIRED_FILE,
+    LOG_FILE, LOG_FORMAT, READY, SHIM_MARK, TOKEN_REQUIRED_FILE, WAITING_FILE,
 };
 use crate::shim::protocol::spec::ShimSpec;
 use crate::shim::protocol::{confinement_file, dropped_file, exit_file, limit_file};
@@ -113,6 +113,7 @@ pub(crate) fn start<S: ShimSpec>(
     spec: &S,
 ) -> Result<StartingShim, SetupError> {
     let path = folder.path();
+    folder.forget_unwritten_files()?;
     std::fs::create_dir_all(path).map_err(SetupError::file("make", path))?;
     let log = files::create_private(&path.join(LOG_FILE))
         .and_then(|log| prepare_folder(context, path, spec).map(|()| log))
@@ -194,6 +195,7 @@ fn spawn(
 /// Writes the initial files of a shim's folder, and reserves space for those that the shim writes at its end.
 fn prepare_folder(context: &LaunchContext, path: &Path, spec: &impl ShimSpec) -> io::Result<()> {
     exit_file::reserve(path)?;
+    files::create_private(&path.join(WAITING_FILE))?;
     if context.requires_tokens {
         // Not synced: a power loss that drops the file also ends the executor.
         files::create_private(&path.join(TOKEN_REQUIRED_FILE))?;

@@ -200,7 +200,7 @@ impl Containers {
         entry: Arc<ContainerEntry>,
         shim: Shim,
     ) {
-        let end = shim.ended().await;
+        let end = shim.ended().await.termination;
         let exit = end.exit;
         let evicted = {
             let mut table = self.table();

@@ -59,7 +59,7 @@ impl Containers {
         let recovered_shim = match process {
             Some(process) if !record.tied => Shim::find(&self.context, process, folder.clone())?,
             // A tied container should have exited with the previous agent. Without a shim, the command never ran.
-            Some(_) | None => RecoveredShim::Ended(kill_and_collect_termination(&folder)),
+            Some(_) | None => RecoveredShim::Ended(kill_and_collect_termination(&folder)?),
         };
         let resources = parse_resources(&record.resources).unwrap_or_default();
         // An ended container is adopted too: that loads the record of its cgroups, which the release below needs in
@@ -103,9 +103,9 @@ impl Containers {
 }
 
 /// Kills the remaining processes of a container, and waits for their exit before it reads how the container ended.
-fn kill_and_collect_termination(folder: &ShimFolder) -> Termination {
+fn kill_and_collect_termination(folder: &ShimFolder) -> io::Result<Termination> {
     strays::kill_marked(folder.markers());
-    folder.collect_termination()
+    Ok(folder.read_end()?.termination)
 }
 
 fn parse_resources(json: &str) -> Option<Resources> {

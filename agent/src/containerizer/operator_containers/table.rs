@@ -164,7 +164,7 @@ impl Containers {
         let path = name.folder(&self.context.paths.operator_container_records());
         let markers =
             EnvMarkers::for_operator_container(&self.context, name.root(), &name.to_string());
-        ShimFolder::new(path, markers)
+        ShimFolder::new(&self.context, path, markers)
     }
 
     pub(super) fn table(&self) -> MutexGuard<'_, ContainerTable> {

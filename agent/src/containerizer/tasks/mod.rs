@@ -32,7 +32,7 @@ mod sandbox_content;
 mod spec;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use regency_agent_core::{
@@ -52,6 +52,7 @@ use crate::containerizer::launcher::{LaunchContext, PreparedShim, SetupError, Sh
 use crate::containerizer::volumes::{self, VolumeError};
 use crate::shim::docker::follow::StopRequest;
 use crate::shim::protocol::termination::Termination;
+use crate::state::steps::{StepGuard, StepKind};
 use crate::store::work_dir::container_name;
 
 use prepare::Preparer;
@@ -77,6 +78,8 @@ struct TrackedShim {
     socket: Option<ShimSocket>,
     /// The channel to the watcher of a Docker container whose shim is gone. `None` before `go`.
     stops: Option<mpsc::Sender<StopRequest>>,
+    /// From the first SIGKILL on.
+    kill: OnceLock<StepGuard>,
 }
 
 /// The shims of all tasks and executors of this agent.
@@ -195,16 +198,20 @@ impl Tasks {
     ) {
         self.reap_background();
         let preparer = Arc::clone(&self.preparer);
+        let context = Arc::clone(&self.context);
         let events = self.events.clone();
         let (guard, cancellation) = oneshot::channel();
         self.preparations.insert(id.clone(), guard);
         self.background.spawn(async move {
-            let event = match preparer.prepare(container, setup, cancellation).await {
+            let event = match preparer.prepare(&id, container, setup, cancellation).await {
                 Ok(prepared_shim) => {
                     let process = prepared_shim.shim.process();
                     TaskEvent::Prepared(id, prepared_shim, process)
                 }
-                Err(error) => TaskEvent::Input(Input::LaunchFailed(id, format!("{error:#}"))),
+                Err(error) => {
+                    context.self_test.run_now().await;
+                    TaskEvent::Input(Input::LaunchFailed(id, format!("{error:#}")))
+                }
             };
             // The receiver is gone when the agent shuts down; the shim then exits as its socket closes.
             let _ = events.send(event).await;
@@ -219,6 +226,7 @@ impl Tasks {
             shim,
             socket: Some(socket),
             stops: None,
+            kill: OnceLock::new(),
         };
         self.shims.insert(id, entry);
     }
@@ -239,7 +247,15 @@ impl Tasks {
         entry.stops = Some(stops);
         let events = self.events.clone();
         let shim = entry.shim.clone();
-        let watcher = watch(events, id.clone(), shim, Some(socket), stop_requests);
+        let context = Arc::clone(&self.context);
+        let watcher = watch(
+            context,
+            events,
+            id.clone(),
+            shim,
+            Some(socket),
+            stop_requests,
+        );
         self.background.spawn(watcher);
     }
 
@@ -247,6 +263,7 @@ impl Tasks {
     pub(crate) fn adopt(&mut self, id: LaunchId, shim: Shim) {
         let (stops, stop_requests) = mpsc::channel(STOPS_MAX);
         let watcher = watch(
+            Arc::clone(&self.context),
             self.events.clone(),
             id.clone(),
             shim.clone(),
@@ -258,6 +275,7 @@ impl Tasks {
             shim,
             socket: None,
             stops: Some(stops),
+            kill: OnceLock::new(),
         };
         self.shims.insert(id, entry);
     }
@@ -287,6 +305,10 @@ impl Tasks {
 
     /// Kills a command and everything that descends from it.
     pub(crate) fn destroy(&self, id: &LaunchId) {
+        if let Some(entry) = self.shims.get(id) {
+            let begin = || self.context.steps.begin(StepKind::Kill, id);
+            entry.kill.get_or_init(begin);
+        }
         self.signal(id, Shim::destroy, StopRequest::Kill);
     }
 
@@ -455,6 +477,7 @@ impl Tasks {
 /// Reports when the command of a launch runs, and how it ended. `socket` leads to a shim that this run of the agent
 /// started and sent `go` to.
 async fn watch(
+    context: Arc<LaunchContext>,
     events: mpsc::Sender<TaskEvent>,
     id: LaunchId,
     shim: Shim,
@@ -477,11 +500,14 @@ async fn watch(
         }
         report(Input::Running(id.clone())).await;
     }
-    let mut end = shim.ended().await;
-    if end.exit == Exit::Lost && shim.folder().is_docker() {
-        // The shim has died, but Docker may still run the container, so the agent watches that itself.
-        end = docker_takeover::follow(&events, &id, shim.folder(), stops).await;
+    let end = shim.ended().await;
+    let Termination { exit, limitation } = if end.may_still_run {
+        docker_takeover::follow(&events, &id, shim.folder(), stops).await
+    } else {
+        end.termination
+    };
+    if exit == Exit::NotStarted {
+        context.self_test.run_now().await;
     }
-    let Termination { exit, limitation } = end;
     report(Input::Ended(id, exit, limitation)).await;
 }

@@ -13,12 +13,13 @@ use std::path::Path;
 use bytes::Bytes;
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK, O_PATH};
 use prost::Message as _;
-use regency_agent_core::Launch;
+use regency_agent_core::{Launch, SANDBOX_REMOVED_MESSAGE};
 use regency_types::AgentId;
 use regency_wire::abilities::has_image;
 use regency_wire::v1;
 
 use crate::containerizer::launcher::command::SpecError;
+use crate::os::files;
 use crate::shim::protocol::constants::OUTPUT_FILE;
 use crate::store::work_dir::Paths;
 
@@ -40,6 +41,17 @@ pub(crate) enum OutputFileError {
         "$REGENCY_OUTPUT cannot be read: {cause}; write a regular file of at most {limit} bytes"
     )]
     Unreadable { cause: io::Error, limit: u64 },
+    #[error("{SANDBOX_REMOVED_MESSAGE}")]
+    SandboxRemoved,
+}
+
+impl OutputFileError {
+    /// Whether the machine has failed, so that nothing is known about the file.
+    pub(crate) fn is_of_machine(&self) -> bool {
+        // A lease on the file is no failure of the machine, and may last.
+        matches!(self, Self::Unreadable { cause, .. } if cause.kind() != io::ErrorKind::WouldBlock
+            && (files::is_disk_failure(cause) || files::is_lack_of_resources(cause)))
+    }
 }
 
 /// The most bytes of a task's file; `None` if it requests no file.
@@ -106,7 +118,11 @@ pub(super) fn read(
 fn read_in(sandbox: &Path, is_image: bool, limit: u64) -> Result<Bytes, OutputFileError> {
     let unreadable = |cause| OutputFileError::Unreadable { cause, limit };
     let Some(file) = open(sandbox, is_image).map_err(unreadable)? else {
-        return Ok(Bytes::new());
+        return if sandbox.try_exists().map_err(unreadable)? {
+            Ok(Bytes::new())
+        } else {
+            Err(OutputFileError::SandboxRemoved)
+        };
     };
     let mut content = Vec::new();
     (&file)

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use regency_agent_core::ContainerId;
+use regency_agent_core::{ContainerId, LaunchId};
 use regency_wire::upstreams::BoundUpstreams;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 use super::sandbox::SandboxPlan;
 use super::spec::{ExtensionSetup, Runnable, TaskSetup};
@@ -26,9 +26,12 @@ use crate::containerizer::launcher::command::SpecError;
 use crate::containerizer::launcher::{self, LaunchContext, PreparedShim, SetupError, ShimFolder};
 use crate::shim::protocol::sandbox_path::SandboxPath;
 use crate::shim::protocol::spec::ShimSpec;
+use crate::state::steps::{StepGuard, StepKind, StepPermit, StepPermits};
 
 /// Limit of commands that are prepared concurrently. More would only wait for the same CPUs and disk.
 const PREPARING_MAX: usize = 32;
+/// A preparation that takes longer waits for something else, such as a dead share, and lets the next begin.
+const PERMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long a launch waits for space on a full disk.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,7 +44,7 @@ pub(super) struct Preparer {
     context: Arc<LaunchContext>,
     fetcher: Arc<Fetcher>,
     /// Permits for concurrent creation of sandboxes and shims.
-    permits: Semaphore,
+    permits: StepPermits,
 }
 
 impl Preparer {
@@ -49,8 +52,13 @@ impl Preparer {
         Self {
             context,
             fetcher,
-            permits: Semaphore::new(PREPARING_MAX),
+            permits: StepPermits::new(PREPARING_MAX, PERMIT_TIME_MAX),
         }
+    }
+
+    async fn begin_local_work(&self, id: &LaunchId) -> (StepGuard, StepPermit) {
+        let permit = self.permits.acquire().await;
+        (self.context.steps.begin(StepKind::Prepare, id), permit)
     }
 
     /// Creates the sandbox, fetches the URIs, starts the shim, and returns when the shim waits for `go`. Dropping the
@@ -60,6 +68,7 @@ impl Preparer {
     /// The step that failed, for the message of the task's terminal update.
     pub(super) async fn prepare(
         &self,
+        id: &LaunchId,
         container: ContainerId,
         setup: impl FnOnce(&LaunchContext) -> Result<TaskSetup, SpecError> + Send + 'static,
         mut cancellation: oneshot::Receiver<()>,
@@ -73,8 +82,8 @@ impl Preparer {
             }
         }
         // The permit covers only the work on the local CPUs and disk. Both branches below release it, because
-        // `start_shim` acquires its own. Acquiring cannot fail, since the semaphore is never closed.
-        let permit = self.permits.acquire().await;
+        // `start_shim` acquires its own.
+        let permit = self.begin_local_work(id).await;
         let setup = tokio::task::spawn_blocking(move || setup(&context));
         let TaskSetup {
             mut runnable,
@@ -102,10 +111,13 @@ impl Preparer {
                 .await?;
             // The permit is released before the fetch. Otherwise slow downloads would hold up other launches.
             drop(permit);
+            let fetch = self.context.steps.begin(StepKind::Fetch, id);
             tokio::select! {
                 result = self.fetcher.fetch(&uris, &destination) => result?,
                 _ = &mut cancellation => anyhow::bail!("the task was killed while its files were fetched"),
             }
+            drop(fetch);
+            let _completion = self.context.steps.begin(StepKind::Prepare, id);
             self.complete_sandbox(plan, extension, &runnable, &upstreams)
                 .await?;
         } else {
@@ -117,7 +129,7 @@ impl Preparer {
             drop(permit);
         }
         // Step 3: create the container and start its shim.
-        self.start_in_container(container, runnable, &upstreams, cancellation)
+        self.start_in_container(id, container, runnable, &upstreams, cancellation)
             .await
     }
 
@@ -151,6 +163,7 @@ impl Preparer {
     /// Sets up the cgroups or the Docker container, and starts the shim. The sandbox must be complete.
     async fn start_in_container(
         &self,
+        id: &LaunchId,
         container: ContainerId,
         runnable: Runnable,
         upstreams: &BoundUpstreams,
@@ -178,7 +191,7 @@ impl Preparer {
                     )?;
                     anyhow::Ok(spec)
                 });
-                self.start_shim(folder, confined_spec.await??).await
+                self.start_shim(id, folder, confined_spec.await??).await
             }
             Runnable::Docker(docker_launch, grant) => {
                 let spec = tokio::select! {
@@ -193,7 +206,7 @@ impl Preparer {
                     docker::write_spec(&spec_folder, &stored_spec)
                 })
                 .await?;
-                self.start_shim(folder, spec).await
+                self.start_shim(id, folder, spec).await
             }
         }
     }
@@ -234,10 +247,11 @@ impl Preparer {
     /// Makes a shim, and returns when it waits for `go`.
     async fn start_shim<S: ShimSpec + Send + Sync + 'static>(
         &self,
+        id: &LaunchId,
         folder: ShimFolder,
         spec: S,
     ) -> anyhow::Result<PreparedShim> {
-        let _permit = self.permits.acquire().await;
+        let _permit = self.begin_local_work(id).await;
         let start = move |context: &LaunchContext| launcher::start(context, &folder, &spec);
         let shim = retry_on_full_disk(&self.context, start).await?;
         let readiness = shim.ready().await;

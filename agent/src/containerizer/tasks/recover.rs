@@ -119,7 +119,7 @@ pub(crate) mod tests {
     use crate::containerizer::isolation::Isolation;
     use crate::containerizer::launcher::{ForkServer, ShimProgram};
     use crate::os::process::start_ticks;
-    use crate::shim::protocol::constants::{EXIT_FILE, STARTED_FILE};
+    use crate::shim::protocol::constants::{EXIT_FILE, STARTED_FILE, WAITING_FILE};
     use crate::shim::protocol::spec::OutputLimits;
     use crate::store::work_dir::WorkDirectory;
 
@@ -164,6 +164,9 @@ pub(crate) mod tests {
             token_key: None,
             work_dir_id: String::new(),
             faults: Arc::default(),
+            self_test: Default::default(),
+            steps: Arc::default(),
+            unwritten_files: Arc::default(),
             discovery: Default::default(),
             requires_tokens: false,
             paths: directory.paths(),
@@ -238,6 +241,14 @@ pub(crate) mod tests {
         let lost = RecoveredProcess::Ended(Exit::Lost, None, None);
         assert_eq!(found(gone, &[(STARTED_FILE, "")]).await, lost);
         let never = RecoveredProcess::Ended(Exit::NotStarted, None, None);
-        assert_eq!(found(gone, &[]).await, never);
+        assert_eq!(found(gone, &[(WAITING_FILE, "")]).await, never);
+        assert_eq!(
+            found(gone, &[]).await,
+            lost,
+            "an emptied folder proves nothing"
+        );
+        assert_eq!(found(before_a_reboot, &[(WAITING_FILE, "")]).await, lost);
+        let of_older_shim = [(WAITING_FILE, ""), (STARTED_FILE, "")];
+        assert_eq!(found(gone, &of_older_shim).await, lost);
     }
 }

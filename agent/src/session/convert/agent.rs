@@ -93,6 +93,7 @@ pub(crate) fn to_master(
                 .iter()
                 .flat_map(|it| it.notices())
                 .chain(constants.discovery.report().into_notices())
+                .chain(constants.steps.notice())
                 .collect(),
         }),
         AgentMessage::Resync {
@@ -218,6 +219,7 @@ mod tests {
             security: None,
             docker_stop_timeout: None,
             faults: std::sync::Arc::default(),
+            steps: std::sync::Arc::default(),
             discovery: std::sync::Arc::default(),
             support: ContainerSupport::default(),
             waiting_status_bytes_max: 0,

@@ -92,7 +92,7 @@ impl<H: Host> Driver<H> {
             return Ok(actions);
         };
         let step = outage.rules.restrict(&self.core, &records, actions);
-        self.failed_starts.extend(step.failures);
+        self.postponed_inputs.extend(step.failures);
         Ok(step.actions)
     }
 
@@ -193,9 +193,10 @@ impl<H: Host> Driver<H> {
             .take()
             .context("an earlier checkpoint was interrupted")?;
         let writing = regency_runtime::spawn_blocking(move || (write(&mut log), log));
-        let (result, log) = keep_alive_during(writing, self.attached_stream())
-            .await
-            .context("a checkpoint was interrupted")?;
+        let (result, log) =
+            keep_alive_during(writing, self.attached_stream(), self.keep_alive_pong())
+                .await
+                .context("a checkpoint was interrupted")?;
         ::metrics::gauge!(metrics::CHECKPOINT_BYTES).set(log.len_bytes() as f64);
         self.log = Some(log);
         Ok(result)

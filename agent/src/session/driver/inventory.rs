@@ -46,11 +46,12 @@ impl<H: Host> Driver<H> {
         let record = self.reservations.record.clone();
         let content = encoded.clone();
         let write = regency_runtime::spawn_blocking(move || record.store(&content));
-        let error = match keep_alive_during(write, self.attached_stream()).await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(interrupted) => interrupted.to_string(),
-        };
+        let error =
+            match keep_alive_during(write, self.attached_stream(), self.keep_alive_pong()).await {
+                Ok(Ok(())) => return,
+                Ok(Err(error)) => error.to_string(),
+                Err(interrupted) => interrupted.to_string(),
+            };
         if !is_retry {
             tracing::error!(error, "cannot write meta/agent/reservations; retrying");
         }

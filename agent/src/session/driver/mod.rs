@@ -25,14 +25,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use regency_agent_core::{
-    CheckpointCursors, ContainerId, Core, Cx, DeferredRecords, IdSource, Input, LaunchId,
-    RecoveredProcess, Step, StreamNo,
+    CheckpointCursors, ContainerId, Core, Cx, DeferredRecords, Exit, IdSource, Input, LaunchId,
+    LimitationKind, RecoveredProcess, Step, StreamNo,
 };
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_runtime::{Clock, IdGenerator, RandomIds, SystemClock};
 use regency_types::UpdateUuid;
 use tokio::sync::mpsc;
 
+use self::task_output::OutputUnknown;
 use crate::containerizer::docker;
 use crate::containerizer::tasks::TaskEvent;
 use crate::metrics;
@@ -42,6 +43,7 @@ use crate::session::executors::{ExecutorCall, ExecutorRequest, ExecutorStreams};
 use crate::session::host::Host;
 use crate::state::constants::AgentConstants;
 use crate::state::history::History;
+use crate::state::steps::StepGuard;
 use crate::state::view::{View, ViewRequest};
 use crate::store::checkpoint::Log;
 use crate::store::work_dir::Paths;
@@ -70,8 +72,10 @@ pub(crate) struct Driver<H> {
     outage: Option<DiskOutage>,
     /// Volumes whose data must go before the next checkpoint.
     volumes_to_destroy: VecDeque<Bytes>,
-    /// The failures of launches that a disk outage prevented, as inputs of the next step.
-    failed_starts: Vec<Input>,
+    /// The tasks whose end waits for their output file.
+    unread_outputs: BTreeMap<LaunchId, StepGuard>,
+    /// Inputs of the next step: those ends, and the failures of launches that a disk outage prevented.
+    postponed_inputs: Vec<Input>,
     host: H,
     executor_streams: ExecutorStreams,
     /// A subscription that must not share a step with earlier inputs: the executor must receive SUBSCRIBED first.
@@ -124,7 +128,8 @@ impl<H: Host> Driver<H> {
             deferred: DeferredRecords::default(),
             outage: None,
             volumes_to_destroy: VecDeque::new(),
-            failed_starts: Vec::new(),
+            unread_outputs: BTreeMap::new(),
+            postponed_inputs: Vec::new(),
             core,
             log: Some(log),
             host,
@@ -159,7 +164,13 @@ impl<H: Host> Driver<H> {
         let mut output_file_inputs = Vec::new();
         for (id, process) in &mut processes {
             if let RecoveredProcess::Ended(exit, limitation, _) = process {
-                output_file_inputs.extend(self.collect_output(id, *exit, limitation));
+                match self.collect_output(id, *exit, limitation) {
+                    Ok(input) => output_file_inputs.extend(input),
+                    Err(OutputUnknown) => {
+                        self.postpone_end(id.clone(), *exit);
+                        *process = RecoveredProcess::Alive;
+                    }
+                }
             }
         }
         let step = self.step(|core, cx| {
@@ -180,8 +191,8 @@ impl<H: Host> Driver<H> {
         loop {
             let tick = self.until_tick();
             let mut batch = Batch::default();
-            for failure in std::mem::take(&mut self.failed_starts) {
-                self.add_task_event(TaskEvent::Input(failure), &mut batch);
+            for input in std::mem::take(&mut self.postponed_inputs) {
+                self.add_task_event(TaskEvent::Input(input), &mut batch);
             }
             if let Some(call) = self.postponed_subscription.take() {
                 self.add_executor_call(call, &mut batch);
@@ -270,21 +281,31 @@ impl<H: Host> Driver<H> {
                     batch.inputs.push(Input::Described(id, description));
                 }
             }
-            TaskEvent::Input(mut input) => {
-                match &mut input {
-                    Input::Ended(id, exit, limitation) => {
-                        let output_file_input = self.collect_output(id, *exit, limitation);
-                        batch.inputs.extend(output_file_input);
-                        self.clean_up_ended_launch(id);
-                    }
-                    Input::LaunchFailed(id, _) => {
-                        counters::count_launch_failure();
-                        self.clean_up_ended_launch(id);
-                    }
-                    _ => {}
+            TaskEvent::Input(Input::Ended(id, exit, mut limitation)) => {
+                let Ok(output_file_input) = self.collect_output(&id, exit, &mut limitation) else {
+                    return self.postpone_end(id, exit);
+                };
+                self.unread_outputs.remove(&id);
+                batch.inputs.extend(output_file_input);
+                self.clean_up_ended_launch(&id);
+                if exit == Exit::NotStarted && self.constants.faults.prevent_launches() {
+                    // Without a limitation it is dropped, not failed.
+                    limitation.take_if(|it| it.kind == LimitationKind::Setup);
                 }
-                batch.inputs.push(input);
+                batch.inputs.push(Input::Ended(id, exit, limitation));
             }
+            TaskEvent::Input(Input::LaunchFailed(id, message)) => {
+                counters::count_launch_failure();
+                self.clean_up_ended_launch(&id);
+                batch
+                    .inputs
+                    .push(if self.constants.faults.prevent_launches() {
+                        Input::AgentFailedLaunch(id, message)
+                    } else {
+                        Input::LaunchFailed(id, message)
+                    });
+            }
+            TaskEvent::Input(input) => batch.inputs.push(input),
         }
     }
 

@@ -1,11 +1,16 @@
 //! Keep-alive messages to the master during a slow checkpoint write. The driver reads no pings then, and a slow disk
 //! must not look like a dead agent.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use regency_agent_core::AgentMessage;
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
+
+use super::Driver;
+use crate::session::convert;
 
 /// Masters of every release give a stream up after 6 s of silence, or later.
 const PONG_INTERVAL: Duration = Duration::from_secs(2);
@@ -13,10 +18,19 @@ const PONG_INTERVAL: Duration = Duration::from_secs(2);
 const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+impl<H> Driver<H> {
+    /// Makes pongs with the current faults. They confirm no command, because the newest are not durable yet.
+    pub(super) fn keep_alive_pong(&self) -> impl Fn() -> rpc::AgentMessage + use<H> {
+        let constants = Arc::clone(&self.constants);
+        move || convert::to_master(AgentMessage::Pong { command_seq: 0 }, &constants, None)
+    }
+}
+
 /// Waits for `write`, and keeps the stream to the leader alive.
 pub(super) async fn keep_alive_during<T>(
     write: impl Future<Output = T>,
     leader: Option<mpsc::Sender<rpc::AgentMessage>>,
+    pong: impl Fn() -> rpc::AgentMessage,
 ) -> T {
     tokio::pin!(write);
     let begun = Instant::now();
@@ -27,11 +41,8 @@ pub(super) async fn keep_alive_during<T>(
         }
         let is_hung = begun.elapsed() > WRITE_TIME_MAX;
         if !is_hung && let Some(leader) = &leader {
-            // This pong confirms no command, because the newest commands are not durable yet.
-            let pong = rpc::agent_message::Message::Pong(rpc::Pong::default());
-            let message = Some(pong);
             // The driver finds out that the stream is full or has ended.
-            let _ = leader.try_send(rpc::AgentMessage { message });
+            let _ = leader.try_send(pong());
         }
         if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             logged_at = Some(Instant::now());
@@ -57,7 +68,12 @@ mod tests {
 
     async fn pongs_during(write_time: Duration) -> usize {
         let (leader, received) = mpsc::channel(256);
-        keep_alive_during(tokio::time::sleep(write_time), Some(leader)).await;
+        keep_alive_during(
+            tokio::time::sleep(write_time),
+            Some(leader),
+            Default::default,
+        )
+        .await;
         received.len()
     }
 

@@ -24,7 +24,7 @@ use super::handshake::{self, Signals, close_stdin};
 use super::output::{Outputs, log_line};
 use super::status_files;
 use crate::os::files;
-use crate::shim::protocol::constants::{INSPECTED_FILE, RUNNING, STARTED_FILE};
+use crate::shim::protocol::constants::{INSPECTED_FILE, RUNNING};
 use crate::shim::protocol::exit_file;
 use crate::shim::protocol::termination::Termination;
 use follow::{ContainerEvent, ContainerWatcher, StartCall, StopRequest};
@@ -53,7 +53,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
             // If Docker does not answer, the agent removes the container later.
             return Ok(follow::remove(&spec).await?);
         }
-        files::create_private(&folder.join(STARTED_FILE))?;
+        exit_file::mark_started(folder)?;
         // `ContainerOutput` runs `docker start`, and reports the progress of that call to the watcher through
         // `start`.
         let start = Arc::new(StartCall::default());

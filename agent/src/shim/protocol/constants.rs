@@ -42,7 +42,10 @@ pub(crate) const READ_FLAG: &str = "--read";
 
 // The files in the shim's folder.
 
-/// Created just before the command starts.
+/// Created by the agent, and renamed to [`STARTED_FILE`] by the shim. It is the proof that a command never started: a
+/// missing file proves nothing.
+pub(crate) const WAITING_FILE: &str = "waiting";
+/// Exists from just before the command starts.
 pub(crate) const STARTED_FILE: &str = "started";
 /// Records how the command ended.
 pub(crate) const EXIT_FILE: &str = "exit";
@@ -71,6 +74,10 @@ pub(crate) const INSPECTED_FILE: &str = "inspected";
 
 /// The environment variable by which a process is recognized as a shim. Its command does not inherit it.
 pub(crate) const SHIM_MARK: &str = "REGENCY_TASK_SHIM";
+
+/// The environment variable with the agent's *epoch*: the id of its checkpoint log, which changes when the agent starts
+/// without its checkpoints.
+pub(crate) const AGENT_EPOCH: &str = "REGENCY_AGENT_EPOCH";
 
 /// The executable of the process that opens this path. A child opens it before it executes anything else, so it is
 /// still the parent's executable, even if the file was renamed or removed.

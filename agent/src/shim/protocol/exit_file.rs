@@ -2,18 +2,14 @@
 
 use std::io;
 use std::path::Path;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use regency_agent_core::Exit;
 use regency_types::WallTime;
 
-use super::constants::{EXIT_FILE, STARTED_FILE};
+use super::constants::{EXIT_FILE, STARTED_FILE, WAITING_FILE};
+use super::status_file;
 use crate::os::files;
-
-/// How long a shim waits for space on a full disk.
-const SPACE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause between two attempts on a full disk.
-const SPACE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Reserves space for the exit file, so that a full disk cannot hide how the command ended.
 ///
@@ -23,31 +19,13 @@ pub(crate) fn reserve(folder: &Path) -> io::Result<()> {
     files::reserve(&folder.join(EXIT_FILE))
 }
 
-/// Writes the exit file durably. Blocks while the disk is full: some file systems do not honour the reservation, and
-/// older agents make none.
+/// Delivers the exit file. Blocks while the disk is full: some file systems do not honour the reservation, and older
+/// agents make none.
 ///
 /// # Errors
 /// Any I/O error.
 pub(crate) fn write(folder: &Path, exit: Exit) -> io::Result<()> {
-    write_when_there_is_space(&folder.join(EXIT_FILE), text(exit).as_bytes())
-}
-
-/// Writes a file durably, and waits a while for space on a full disk.
-pub(super) fn write_when_there_is_space(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let begun = Instant::now();
-    loop {
-        match files::write_durably(path, bytes) {
-            Err(error) if files::is_disk_full(&error) && begun.elapsed() < SPACE_TIMEOUT => {
-                std::thread::sleep(SPACE_INTERVAL);
-            }
-            result => return result,
-        }
-    }
-}
-
-/// Returns how the command of the shim in `folder` ended; `None` when the shim did not record it.
-pub(crate) fn read(folder: &Path) -> Option<Exit> {
-    parse(&std::fs::read_to_string(folder.join(EXIT_FILE)).ok()?)
+    status_file::deliver(&folder.join(EXIT_FILE), &text(exit))
 }
 
 /// The time at which the shim in `folder` recorded the end of its command.
@@ -57,9 +35,19 @@ pub(crate) fn time(folder: &Path) -> Option<WallTime> {
     Some(WallTime(since_epoch.as_millis().try_into().ok()?))
 }
 
-/// Whether the shim in `folder` came as far as starting its command.
-pub(crate) fn was_started(folder: &Path) -> bool {
-    folder.join(STARTED_FILE).exists()
+/// Withdraws the proof that the command never started. Must precede its start.
+///
+/// # Errors
+/// Any I/O error.
+pub(crate) fn mark_started(folder: &Path) -> io::Result<()> {
+    let started = folder.join(STARTED_FILE);
+    match std::fs::rename(folder.join(WAITING_FILE), &started) {
+        // Agents of 0.4.0 and earlier create no such file.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            files::create_private(&started).map(drop)
+        }
+        result => result,
+    }
 }
 
 /// Formats `exit` for the file.
@@ -93,7 +81,7 @@ mod tests {
     #[test]
     fn every_end_is_read_as_it_was_written() {
         let folder = tempfile::tempdir().expect("a folder");
-        assert_eq!(read(folder.path()), None);
+        let read = |folder: &Path| parse(&std::fs::read_to_string(folder.join(EXIT_FILE)).ok()?);
         for exit in [
             Exit::Exited(0),
             Exit::Exited(255),

@@ -9,7 +9,7 @@ use regency_wire::v1;
 use serde::{Deserialize, Serialize};
 
 use super::constants::LIMIT_FILE;
-use super::exit_file::write_when_there_is_space;
+use super::status_file;
 use crate::os::files;
 use crate::store::format_version::Version;
 
@@ -83,17 +83,13 @@ pub(crate) fn write(folder: &Path, limitation: &Limitation) -> io::Result<()> {
         message: limitation.message[..end].to_owned(),
         resources: resources.map_err(io::Error::other)?.resources,
     };
-    write_when_there_is_space(&folder.join(LIMIT_FILE), &serde_json::to_vec(&content)?)
+    status_file::deliver(&folder.join(LIMIT_FILE), &serde_json::to_string(&content)?)
 }
 
-/// The limit that the container of the shim in `folder` was killed for, if any.
-pub(crate) fn read(folder: &Path) -> Option<Limitation> {
-    let path = folder.join(LIMIT_FILE);
-    let text = std::fs::read_to_string(&path).ok()?;
-    let content: LimitFile = serde_json::from_str(&text)
-        .inspect_err(|error| {
-            tracing::warn!(path = %path.display(), %error, "cannot read why a container was killed");
-        })
+/// Parses the file; `None` if it is damaged.
+pub(crate) fn parse(text: &str) -> Option<Limitation> {
+    let content: LimitFile = serde_json::from_str(text)
+        .inspect_err(|error| tracing::warn!(%error, "cannot read why a container was killed"))
         .ok()?;
     let kind = match content.kind {
         Kind::Memory => LimitationKind::Memory,
@@ -111,7 +107,7 @@ mod tests {
     #[test]
     fn a_limit_is_read_as_it_was_written() {
         let folder = tempfile::tempdir().expect("a folder");
-        assert_eq!(read(folder.path()), None);
+        let read = |folder: &Path| parse(&std::fs::read_to_string(folder.join(LIMIT_FILE)).ok()?);
         reserve(folder.path()).expect("a writable disk");
         assert_eq!(read(folder.path()), None, "only space");
         let mem = v1::Resource {

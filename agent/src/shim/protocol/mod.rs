@@ -8,7 +8,7 @@
 //! * [`confinement`]: cgroups, namespaces and limits of a command. [`confinement_file`]: their record, for later
 //!   commands.
 //! * [`exit_file`]: how the command ended. [`limit_file`]: the limit that it was killed for. [`termination`]: both
-//!   together.
+//!   together. [`status_file`]: their way to the agent.
 //! * [`command_file`]: its process. [`dropped_file`]: counters of dropped output.
 //! * [`offsets`]: the index of a rotated output. [`sandbox_path`]: the working directory.
 //! * [`frame`]: input and output of a container with pipes or a terminal.
@@ -26,4 +26,5 @@ pub(crate) mod limit_file;
 pub(crate) mod offsets;
 pub(crate) mod sandbox_path;
 pub(crate) mod spec;
+pub(crate) mod status_file;
 pub(crate) mod termination;

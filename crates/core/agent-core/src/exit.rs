@@ -1,5 +1,9 @@
 //! The exit status of a task's process, and the messages that Mesos uses for it.
 
+/// The message of a task that fails although its command did its work, which must therefore not be repeated.
+pub const SANDBOX_REMOVED_MESSAGE: &str =
+    "Command succeeded, but its sandbox was removed, and $REGENCY_OUTPUT with it";
+
 /// The end of a task's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {

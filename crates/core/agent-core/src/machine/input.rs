@@ -27,6 +27,8 @@ pub enum Input {
     Prepared(LaunchId, ProcessRef),
     /// The command could not be prepared; it certainly never ran.
     LaunchFailed(LaunchId, String),
+    /// As [`Self::LaunchFailed`], for a fault of the agent: the task is not to blame.
+    AgentFailedLaunch(LaunchId, String),
     /// Details of a running command's container, as an encoded `mesos.v1.TaskStatus` with nothing else in it. Comes
     /// before [`Self::Running`].
     Described(LaunchId, Bytes),

@@ -76,6 +76,9 @@ impl Core {
             Input::StreamClosed(stream) => attachment::on_stream_closed(self, stream),
             Input::Prepared(id, process) => processes::on_prepared(self, &id, process, cx),
             Input::LaunchFailed(id, message) => processes::on_launch_failed(self, &id, message, cx),
+            Input::AgentFailedLaunch(id, message) => {
+                processes::on_agent_failed_launch(self, &id, message, cx);
+            }
             Input::Described(id, description) => {
                 processes::on_described(self, &id, description, cx);
             }

@@ -63,6 +63,25 @@ pub(super) fn on_launch_failed(core: &mut Core, id: &LaunchId, message: String, 
     }
 }
 
+/// Drops a task of which no process can have run, so that it may be launched elsewhere. Any other fails as usual.
+pub(super) fn on_agent_failed_launch(
+    core: &mut Core,
+    id: &LaunchId,
+    message: String,
+    cx: &mut Cx<'_>,
+) {
+    let is_only_process = core.durable.tasks.get(id).is_some_and(|task| {
+        task.phase == TaskPhase::Intended
+            && task.launch.executor.is_none()
+            && !task.has_init_steps_or_sidecars()
+    });
+    if !is_only_process {
+        return on_launch_failed(core, id, message, cx);
+    }
+    let draft = UpdateDraft::from_agent(TaskState::Dropped, Reason::ContainerLaunchFailed, message);
+    core.queue_status_update(id, draft, cx);
+}
+
 pub(super) fn on_running(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
     if let Some(task_process) = TaskProcess::find(core, id) {
         // Unlike the other handlers, this one continues afterwards: `members::on_running` acts only on sidecars, and

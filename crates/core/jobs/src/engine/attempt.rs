@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use regency_agent_core::Exit;
+use regency_agent_core::{Exit, SANDBOX_REMOVED_MESSAGE};
 use regency_api::jobs::TIMED_OUT_STATUS;
 use regency_state::model::{AgentPhase, Task};
 use regency_types::{ClusterTime, DurationMs, TaskState, WallTime};
@@ -306,6 +306,9 @@ impl AttemptJudge<'_> {
 
     /// The delay before the retry of an attempt that has failed; `None` if the job allows none.
     pub(super) fn retry_delay(&self, ended: &EndedAttempt) -> Option<DurationMs> {
+        if ended.message == SANDBOX_REMOVED_MESSAGE {
+            return None;
+        }
         let failures = ended.n_earlier_failures() + 1;
         let since = self.run.startable_since.unwrap_or(self.run.submitted);
         let run_age = self.inputs.now.since(since);

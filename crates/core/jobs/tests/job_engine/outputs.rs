@@ -130,6 +130,29 @@ fn a_retry_repeats_all_indexes_of_a_run_that_follows_the_failure() {
 }
 
 #[test]
+fn a_command_whose_sandbox_was_removed_is_not_repeated_and_starts_no_step() {
+    for (message, running) in [
+        (regency_agent_core::SANDBOX_REMOVED_MESSAGE, &[][..]),
+        ("Executor terminated", &["source.0"]),
+    ] {
+        let mut source = job("source", json!({}));
+        source["run"]["retries"] = json!({"count": 1});
+        let mut jobs = Jobs::new(&[source, child("load", &["source"])]);
+        jobs.submit("source");
+        jobs.settle();
+        let status = TaskStatus {
+            message: Some(message.to_owned()),
+            ..TaskStatus::default()
+        };
+        jobs.cluster
+            .report_status(&jobs.tasks()[0], TaskState::Failed, &status);
+        jobs.settle();
+        jobs.pass(10);
+        assert_eq!(jobs.running(), running, "{message}");
+    }
+}
+
+#[test]
 fn after_a_restore_an_adopted_step_starts_again_only_with_the_outputs_of_its_parent() {
     let mut load = child("load", &["source"]);
     load["run"]["retries"] = json!({"count": 1});

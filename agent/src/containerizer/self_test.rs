@@ -1,0 +1,207 @@
+//! The agent's test of itself: whether it can still write, open files, start processes and be reached.
+//!
+//! It runs periodically, and whenever a launch or a probe fails, so that the agent's trouble is not held against a task.
+
+use std::fs::File;
+use std::io;
+use std::net::{IpAddr, UdpSocket};
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::launcher::LaunchContext;
+use crate::metrics;
+use crate::os::files;
+use crate::state::faults::{Fault, Faults};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The interval while the test has raised a fault.
+const INTERVAL_WHILE_UNFIT: Duration = Duration::from_secs(1);
+/// Failures that come closer together share a round.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// A fault ends when its test has passed for this long, so that offers do not come and go.
+const FIT_AFTER: Duration = Duration::from_secs(5);
+const DISK_STALLED_AFTER: Duration = Duration::from_secs(20);
+/// How long a failure waits for its round. Only the disk can take longer.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
+/// A launch needs a shim, a command and two threads for its output.
+const PROCESSES_PER_LAUNCH: usize = 4;
+const PIPES_PER_LAUNCH: usize = 4;
+
+/// The handle by which a round is asked for.
+#[derive(Debug, Default)]
+pub(crate) struct SelfTest {
+    request: Notify,
+    rounds: watch::Sender<RoundCounts>,
+}
+
+#[derive(Debug, Default)]
+struct RoundCounts {
+    begun: u64,
+    ended: u64,
+}
+
+impl SelfTest {
+    /// Brings the faults up to date, after a failure that may be the agent's own.
+    pub(crate) async fn run_now(&self) {
+        let mut rounds = self.rounds.subscribe();
+        let next = rounds.borrow().begun + 1;
+        self.request.notify_one();
+        // After the timeout, the faults lack only the result for the disk.
+        let _ = timeout(ROUND_TIMEOUT, rounds.wait_for(|it| it.ended >= next)).await;
+    }
+}
+
+/// The faults that this test raises, with the last failure of each.
+struct Verdicts<'a> {
+    faults: &'a Faults,
+    failed_at: std::collections::BTreeMap<Fault, Instant>,
+}
+
+impl Verdicts<'_> {
+    fn record(&mut self, fault: Fault, cause: Option<String>) {
+        let has_passed_long = |at: &Instant| at.elapsed() >= FIT_AFTER;
+        if cause.is_some() {
+            self.failed_at.insert(fault, Instant::now());
+            self.faults.set(fault, cause);
+        } else if self.failed_at.get(&fault).is_some_and(has_passed_long) {
+            self.failed_at.remove(&fault);
+            self.faults.set(fault, None);
+        }
+    }
+}
+
+/// Runs until the agent exits.
+pub(crate) async fn run(context: Arc<LaunchContext>) {
+    let handle = &context.self_test;
+    // An address behind NAT was never local.
+    let local_ip = Some(context.address.ip()).filter(|ip| UdpSocket::bind((*ip, 0)).is_ok());
+    let mut verdicts = Verdicts {
+        faults: &context.faults,
+        failed_at: Default::default(),
+    };
+    loop {
+        let interval = if verdicts.failed_at.is_empty() {
+            INTERVAL
+        } else {
+            INTERVAL_WHILE_UNFIT
+        };
+        let _ = timeout(interval, handle.request.notified()).await;
+        handle.rounds.send_modify(|it| it.begun += 1);
+        verdicts.record(Fault::NoDescriptors, lack_of_descriptors());
+        verdicts.record(Fault::NoProcesses, lack_of_processes());
+        verdicts.record(Fault::AddressLost, local_ip.and_then(loss_of_address));
+        test_disk(&context, &mut verdicts).await;
+        handle.rounds.send_modify(|it| it.ended += 1);
+        sleep(INTERVAL_MIN).await;
+    }
+}
+
+/// Keeps the gauge of overdue steps current, and makes room for the datagrams of shims. Runs until the agent exits.
+pub(crate) async fn watch_steps(context: Arc<LaunchContext>) {
+    let mut n_before = 0;
+    loop {
+        sleep(INTERVAL / 2).await;
+        if let Err(error) = context.unwritten_files.receive() {
+            tracing::warn!(%error, "cannot receive from shims");
+        }
+        let overdue = context.steps.overdue();
+        ::metrics::gauge!(metrics::STEPS_OVERDUE).set(overdue.len() as f64);
+        if overdue.len() > n_before {
+            tracing::warn!(
+                n_overdue = overdue.len(),
+                newest = overdue.last(),
+                "step is overdue"
+            );
+        }
+        n_before = overdue.len();
+    }
+}
+
+fn lack_of_descriptors() -> Option<String> {
+    let pipes: io::Result<Vec<_>> = (0..PIPES_PER_LAUNCH).map(|_| io::pipe()).collect();
+    Some(format!("cannot open files: {}", pipes.err()?))
+}
+
+/// Threads count against the same limits as processes (clone(2), EAGAIN), and cost less.
+fn lack_of_processes() -> Option<String> {
+    let gate = RwLock::new(());
+    let error = std::thread::scope(|scope| {
+        // The threads wait for this, so that all exist at once.
+        let _closed = gate.write();
+        let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, || drop(gate.read()));
+        (0..PROCESSES_PER_LAUNCH).map(spawn).find_map(Result::err)
+    })?;
+    Some(format!("cannot start processes: {error}"))
+}
+
+fn loss_of_address(ip: IpAddr) -> Option<String> {
+    let error = UdpSocket::bind((ip, 0)).err()?;
+    (error.kind() == io::ErrorKind::AddrNotAvailable)
+        .then(|| format!("this machine no longer has the address {ip}"))
+}
+
+async fn test_disk(context: &LaunchContext, verdicts: &mut Verdicts<'_>) {
+    let path = context.paths.self_test();
+    let mut writing = tokio::task::spawn_blocking(move || write_and_sync(&path));
+    let (result, stall) = match timeout(DISK_STALLED_AFTER, &mut writing).await {
+        Ok(result) => (result, None),
+        Err(_) => {
+            let stall = format!("a write in --work-dir takes more than {DISK_STALLED_AFTER:?}");
+            verdicts.record(Fault::DiskStalled, Some(stall.clone()));
+            (writing.await, Some(stall))
+        }
+    };
+    verdicts.record(Fault::DiskStalled, stall);
+    let error = result.map_err(io::Error::other).flatten().err();
+    let error = error.filter(|error| !has_other_fault(error));
+    let cause = error.map(|error| format!("cannot use --work-dir: {error}"));
+    verdicts.record(Fault::DiskFailing, cause);
+}
+
+fn write_and_sync(path: &Path) -> io::Result<()> {
+    let file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
+    file.write_all_at(b"\n", 0)?;
+    file.sync_data()
+}
+
+/// Whether an error of the disk test is what another fault stands for.
+fn has_other_fault(error: &io::Error) -> bool {
+    files::is_disk_full(error) || files::is_read_only(error) || files::is_lack_of_resources(error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fault_ends_when_its_test_has_passed_for_a_while() {
+        let faults = Faults::default();
+        let mut verdicts = Verdicts {
+            faults: &faults,
+            failed_at: Default::default(),
+        };
+        let mut names_after = async |pause, cause: Option<&str>| {
+            sleep(pause).await;
+            verdicts.record(Fault::NoProcesses, cause.map(str::to_owned));
+            faults.names()
+        };
+        assert_eq!(names_after(FIT_AFTER, Some("none")).await, ["no-processes"]);
+        assert_eq!(names_after(FIT_AFTER / 2, None).await, ["no-processes"]);
+        assert!(names_after(FIT_AFTER / 2, None).await.is_empty());
+    }
+
+    #[test]
+    fn only_an_address_of_another_machine_is_lost() {
+        assert_eq!(loss_of_address([127, 0, 0, 1].into()), None);
+        assert!(loss_of_address([192, 0, 2, 254].into()).is_some());
+    }
+}
