@@ -51,12 +51,13 @@ async fn a_leader_without_descriptors_hands_over_to_a_master_that_has_some() {
     if !has_programs(&["prlimit"]) {
         return;
     }
-    let cluster = Cluster::start(&["--agents", "0"]).await;
+    let cluster = Cluster::start(&["--masters", "5", "--agents", "0"]).await;
     Operator::for_masters(cluster.masters()).healthy().await;
     let old = cluster.agreed_leader().await.node_id;
     // Among equals, the lowest id would be the successor.
-    let sound = if old == 3 { 2 } else { 3 };
-    for id in (1..=3).filter(|id| *id != sound) {
+    let first_follower = if old == 1 { 2 } else { 1 };
+    let sound = if old == 5 { 4 } else { 5 };
+    for id in [old, first_follower] {
         let pid = cluster.pid(Member::Master(id));
         let lowered = std::process::Command::new("prlimit")
             .args([format!("--pid={pid}"), "--nofile=3:".to_owned()])

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use regency_raft_store::members::decide::quorum;
 use regency_runtime::sockets::lacks_descriptors;
 use tokio::time::sleep;
 
@@ -30,10 +31,10 @@ pub(crate) async fn monitor(mut leaders: LeaderWatch) {
     }
 }
 
-/// Waits for a lasting lack of descriptors, and a successor that has some. Returns `false` if the term ends first.
+/// Waits for a lasting lack of descriptors, and a majority that has some. Returns `false` if the term ends first.
 async fn lack_lasts_in_term(leader: &Leader) -> bool {
     let mut n_lacking = 0;
-    while n_lacking < SAMPLES_BEFORE_TRANSFER || !has_better_successor(leader) {
+    while n_lacking < SAMPLES_BEFORE_TRANSFER || !is_replaceable(leader) {
         tokio::select! {
             biased;
             () = leader.term_ended() => return false,
@@ -48,16 +49,20 @@ async fn lack_lasts_in_term(leader: &Leader) -> bool {
     true
 }
 
-/// Without one, the leader at least serves its open connections.
-fn has_better_successor(leader: &Leader) -> bool {
+/// A successor opens new connections, so a majority must accept them. Otherwise this leader at least serves those that
+/// are open.
+fn is_replaceable(leader: &Leader) -> bool {
     let consensus = &leader.consensus;
-    consensus.members().members.iter().any(|member| {
+    let members = consensus.members().members;
+    let voters = || members.iter().filter(|member| member.voter);
+    let sound = voters().filter(|member| {
         let report = consensus.member_report(member.node);
-        let could_lead = member.voter && member.alive == Some(true) && member.fault.is_none();
-        could_lead
+        let is_writing = member.alive == Some(true) && member.fault.is_none();
+        is_writing
             && member.node != consensus.node()
             && !report.is_some_and(|it| it.lacks_descriptors)
-    })
+    });
+    sound.count() >= quorum(voters().count())
 }
 
 async fn transfer(leader: &Leader) {
