@@ -57,13 +57,31 @@ async fn a_leader_without_descriptors_hands_over_to_a_master_that_has_some() {
     // Among equals, the lowest id would be the successor.
     let first_follower = if old == 1 { 2 } else { 1 };
     let sound = if old == 5 { 4 } else { 5 };
-    for id in [old, first_follower] {
+    let lower_limit = |id| {
         let pid = cluster.pid(Member::Master(id));
         let lowered = std::process::Command::new("prlimit")
             .args([format!("--pid={pid}"), "--nofile=3:".to_owned()])
             .status();
         assert!(lowered.expect("it runs").success());
-    }
+    };
+    let until_listed = async |at: u64, part: String| {
+        let address = &cluster.info(Member::Master(at)).http;
+        until(&format!("a problem with {part}"), || async {
+            let problems = Http::default()
+                .get(address, "/regency/problems", PATIENCE)
+                .await;
+            problems.ok()?.text().contains(&part).then_some(())
+        })
+        .await;
+    };
+    lower_limit(first_follower);
+    until_listed(
+        old,
+        format!("master {first_follower} has no free file descriptors"),
+    )
+    .await;
+
+    lower_limit(old);
     let follower = &cluster.info(Member::Master(sound)).http;
     until("a follower gets a write committed", || async {
         let headers = [("content-type", "application/json")];
@@ -73,12 +91,6 @@ async fn a_leader_without_descriptors_hands_over_to_a_master_that_has_some() {
         answer.await.ok()?.status.is_success().then_some(())
     })
     .await;
-    until("the problem is listed", || async {
-        let problems = Http::default()
-            .get(follower, "/regency/problems", PATIENCE)
-            .await;
-        let message = format!("master {old} has no free file descriptors");
-        problems.ok()?.text().contains(&message).then_some(())
-    })
-    .await;
+    // Its report arrives only if the successor had a connection to it. Otherwise it is listed as not responding.
+    until_listed(sound, format!(r#""subject":"master {old}""#)).await;
 }
