@@ -18,6 +18,7 @@ use regency_workload::framework::SERVICES;
 
 use crate::cluster::ActiveRun;
 use crate::owner::Owner;
+use crate::ranking::FailedAgents;
 use crate::shape::Shape;
 
 /// A queue of demands with the same *shape*, which is what one task needs of an agent. A lane is for one app, or for
@@ -63,8 +64,8 @@ pub struct Demand<'a> {
     pub may_borrow_guarantees: bool,
     /// Whether tasks of jobs may be killed for it.
     pub may_preempt: bool,
-    /// The agent on which it has just failed.
-    pub failed_on: Option<&'a str>,
+    /// The agents that rank lower for it.
+    pub failed_on: FailedAgents<'a>,
     /// The space that the run's stored record needs. If its bid wins, the record is written again with the price, so
     /// the planner counts these bytes against the size limit of its log entry.
     pub record_bytes: usize,

@@ -49,6 +49,7 @@ pub(crate) struct Work {
     pub(crate) timeout: Option<DurationMs>,
     /// The agent on which a task of it has just failed.
     pub(crate) failed_on: Option<AgentId>,
+    pub(crate) failed_to_launch_on: Vec<AgentId>,
     /// Set when any killed task of it ends. It may then preempt no other work.
     pub(crate) was_preempted: bool,
     pub(crate) backoff_until: ClusterTime,
@@ -565,7 +566,14 @@ impl Site {
             batch_max: usize::MAX,
             may_borrow_guarantees: work.is_preemptible,
             may_preempt: !work.was_preempted,
-            failed_on: work.failed_on.as_ref().map(AgentId::as_str),
+            failed_on: crate::FailedAgents {
+                last: work.failed_on.as_ref().map(AgentId::as_str),
+                before_command: work
+                    .failed_to_launch_on
+                    .iter()
+                    .map(AgentId::as_str)
+                    .collect(),
+            },
             restart: RestartNeeds {
                 n_lacking: work.count - n_active,
                 delay,

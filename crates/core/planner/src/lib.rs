@@ -83,6 +83,7 @@ pub use owner::Owner;
 pub use pass::{Award, Plan};
 pub use planner::{Inputs, Planner};
 pub use preemption::Preemption;
+pub use ranking::FailedAgents;
 pub use shape::{AgentSlot, Fit, IdleVolume, Shape, VolumeChoice, VolumeNeeds};
 pub use trial::{Obstacle, PendingTasks, Trial};
 

@@ -4,16 +4,34 @@
 //! adds and removes; the agents outside such groups are *permanent*.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
 
 use regency_workload::fit::Mismatch;
 
 use crate::cluster::{Node, NodeIndex};
 use crate::shape::Shape;
 
+/// The ids of the agents on which an app or a run has failed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FailedAgents<'a> {
+    /// That of the last failure.
+    pub last: Option<&'a str>,
+    /// Those on which it failed before its command began. They may lack something that it needs, such as a share.
+    pub before_command: BTreeSet<&'a str>,
+}
+
+impl FailedAgents<'_> {
+    pub(crate) const NONE: &'static FailedAgents<'static> = &FailedAgents {
+        last: None,
+        before_command: BTreeSet::new(),
+    };
+}
+
 /// The rank of a node for one task. The fields are compared in order, and the lowest rank is best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeRank {
+    /// The same app or run has failed on the node before its command began.
+    has_failed_to_launch_here: bool,
     /// With `hostname:GROUP_BY`, the number of the app's instances on the node. With GROUP_BY on
     /// another field, such as the rack, 1 if the node's rack has an instance and otherwise 0: the
     /// constraint only balances racks that have one, so the ranking must prefer empty racks.
@@ -40,8 +58,8 @@ enum Crowding {
 }
 
 impl NodeRank {
-    /// Ranks a node. `failed_on` is the id of the agent on which the app or run has just failed.
-    pub(crate) fn new(node: &Node<'_>, shape: &Shape<'_>, failed_on: Option<&str>) -> Self {
+    /// Ranks a node.
+    pub(crate) fn new(node: &Node<'_>, shape: &Shape<'_>, failed_on: &FailedAgents<'_>) -> Self {
         Self::with_unbooked_tasks(node, shape, failed_on, 0)
     }
 
@@ -49,12 +67,13 @@ impl NodeRank {
     pub(crate) fn with_unbooked_tasks(
         node: &Node<'_>,
         shape: &Shape<'_>,
-        failed_on: Option<&str>,
+        failed_on: &FailedAgents<'_>,
         n_unbooked: usize,
     ) -> Self {
         let n_tasks = node.n_tasks() + n_unbooked;
         let n_app_instances = shape.n_instances_on(&node.agent.id);
         Self {
+            has_failed_to_launch_here: failed_on.before_command.contains(node.agent.id.as_str()),
             group_by_crowding: if shape.is_spread_over_hosts() {
                 n_app_instances
             } else {
@@ -66,7 +85,7 @@ impl NodeRank {
                 && n_unbooked == 0
                 && node.is_empty(),
             n_app_instances,
-            has_just_failed_here: failed_on == Some(node.agent.id.as_str()),
+            has_just_failed_here: failed_on.last == Some(node.agent.id.as_str()),
             crowding: match node.group {
                 None => Crowding::Permanent(n_tasks),
                 Some(_) => Crowding::InAgentGroup(Reverse(n_tasks)),
@@ -185,6 +204,17 @@ mod tests {
         });
         site.settle();
         assert_eq!(site.tasks_by_agent("retry"), json!([0, 1]));
+    }
+
+    #[test]
+    fn agents_on_which_work_did_not_launch_get_only_what_fits_nowhere_else() {
+        let mut site = Site::new(&["cpus:4", "cpus:4", "cpus:3"]);
+        site.want(Work {
+            failed_to_launch_on: vec![site.agent(0), site.agent(1)],
+            ..Work::app("web", 1, 4)
+        });
+        site.settle();
+        assert_eq!(site.tasks_by_agent("web"), json!([1, 0, 3]));
     }
 
     #[test]

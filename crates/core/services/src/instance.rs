@@ -187,6 +187,14 @@ impl Instance {
         self.message.strip_prefix(CheckOptions::FAILURE_PREFIX)
     }
 
+    /// Whether it has failed before its command began.
+    pub(crate) fn has_failed_to_launch(&self) -> bool {
+        // Its state may be ahead of its status, which alone has the reason.
+        let status = TaskStatus::decode(self.task.status.clone()).unwrap_or_default();
+        self.task.state == TaskState::Dropped
+            || status.reason == Some(v1::task_status::Reason::ContainerLaunchFailed.into())
+    }
+
     /// Returns a human-readable cause of the instance's termination.
     #[must_use]
     pub fn cause_of_end(&self) -> String {

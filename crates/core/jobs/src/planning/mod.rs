@@ -7,10 +7,10 @@
 mod bidding;
 mod recording;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use regency_planner::{ActiveRun, Demand, Owner, RunDemands, Shape};
+use regency_planner::{ActiveRun, Demand, FailedAgents, Owner, RunDemands, Shape};
 use regency_resources::Milli;
 use regency_state::model::Claim;
 use regency_types::{ClusterTime, DurationMs};
@@ -201,10 +201,26 @@ pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime
         may_borrow_guarantees: spec.preemptible,
         // A preempted run preempts no others, which prevents endless chains of preemptions.
         may_preempt: !run.is_preempted,
-        failed_on: agent_to_avoid(run),
+        failed_on: FailedAgents {
+            last: agent_to_avoid(run),
+            before_command: agents_of_failed_launches(run),
+        },
         record_bytes: run.reserved_bytes,
         ..Demand::default()
     }
+}
+
+/// The agents on which an attempt has failed before its command, and none has succeeded since.
+fn agents_of_failed_launches(run: &Run) -> BTreeSet<&str> {
+    let mut agents = BTreeSet::new();
+    for attempt in run.first_failure.iter().chain(&run.recent_attempts) {
+        match (attempt.agent.as_deref(), attempt.outcome) {
+            (Some(agent), Outcome::Failed) if attempt.started.is_none() => agents.insert(agent),
+            (Some(agent), Outcome::Succeeded) => agents.remove(agent),
+            _ => false,
+        };
+    }
+    agents
 }
 
 /// The agent on which the last attempt has failed, while a retry is pending. That retry prefers other agents.

@@ -251,7 +251,7 @@ impl<'a> LaneState<'a> {
                 BidStatus::Unaffordable => return None,
             },
             is_gang: demand.is_gang,
-            failed_on: demand.failed_on,
+            failed_on: &demand.failed_on,
             // The seed chooses the ports. It is the same in each pass, so that claims keep theirs.
             seed: self.shape_digest as u64,
         })

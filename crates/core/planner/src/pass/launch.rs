@@ -115,7 +115,7 @@ impl<'a> Pass<'_, 'a> {
             rules,
             remaining_quota: &remaining_quota,
             is_reserved_only,
-            failed_on: lane.current_demand.as_ref()?.failed_on,
+            failed_on: &lane.current_demand.as_ref()?.failed_on,
             seed: self
                 .seed
                 .wrapping_mul(SEED_MULTIPLIER)

@@ -7,6 +7,7 @@ use regency_resources::Resources;
 use regency_state::quota_amounts;
 
 use super::lane::OpenRole;
+use crate::FailedAgents;
 use crate::cluster::{Cluster, NodeIndex, PoolName};
 use crate::ranking::{NodeQueue, NodeRank, NodeRejection};
 use crate::remaining_quota::RemainingQuota;
@@ -20,8 +21,7 @@ pub(super) struct NodeSearch<'s, 'a> {
     pub(super) remaining_quota: &'s RemainingQuota,
     /// Whether the pool's remaining quota is exhausted, so that only reserved resources can be used.
     pub(super) is_reserved_only: bool,
-    /// The agent on which the same work has just failed, and which therefore ranks lower.
-    pub(super) failed_on: Option<&'s str>,
+    pub(super) failed_on: &'s FailedAgents<'s>,
     pub(super) seed: u64,
 }
 

@@ -176,10 +176,11 @@ impl<'a> LaneQueue<'a> {
     /// A run that then lacks nothing is skipped. If no demand remains, the lane is left without a current demand.
     pub(super) fn advance_to_next_demand(&mut self, lane_index: LaneIndex) {
         let lane = &mut self.lanes[lane_index];
-        let previously_avoided_agent = lane
+        let previously_avoided_agents = lane
             .current_demand
             .take()
-            .and_then(|demand| demand.failed_on);
+            .map(|demand| demand.failed_on)
+            .unwrap_or_default();
         lane.has_read_first_demand = true;
         let is_app = lane.is_app();
         let [cpus_per_task, ..] = lane.amounts;
@@ -197,8 +198,8 @@ impl<'a> LaneQueue<'a> {
             if demand.count == 0 && !is_app {
                 continue;
             }
-            // The agent on which a demand has just failed ranks lower for it.
-            if demand.failed_on != previously_avoided_agent {
+            // The agents on which a demand has failed rank lower for it.
+            if demand.failed_on != previously_avoided_agents {
                 lane.forget_node_rankings();
             }
             lane.current_demand = Some(demand);

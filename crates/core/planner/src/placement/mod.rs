@@ -12,6 +12,7 @@ use regency_resources::Resources;
 use regency_workload::fit::Mismatch;
 
 use self::progress::PlacementProgress;
+use crate::FailedAgents;
 use crate::cluster::{Cluster, Horizon, NodeIndex, PoolName};
 use crate::ranking::{NodeQueue, NodeRank};
 use crate::remaining_quota::{RemainingQuota, Shortage};
@@ -35,8 +36,7 @@ pub(crate) struct PlacementRequest<'r, 'a> {
     pub(crate) wanted: usize,
     /// Whether the tasks are a gang, whose first member needs a port for the others to connect to.
     pub(crate) is_gang: bool,
-    /// The agent on which the same work has just failed.
-    pub(crate) failed_on: Option<&'r str>,
+    pub(crate) failed_on: &'r FailedAgents<'r>,
     /// Chooses among the free ports.
     pub(crate) seed: u64,
 }
@@ -49,7 +49,7 @@ impl<'r, 'a> PlacementRequest<'r, 'a> {
             required: 1,
             wanted,
             is_gang: false,
-            failed_on: None,
+            failed_on: FailedAgents::NONE,
             seed: 0,
         }
     }

@@ -12,6 +12,7 @@ use regency_resources::Resources;
 use regency_state::quota_amounts;
 
 use super::{Obstacle, PendingTasks, Trial, TrialChange};
+use crate::FailedAgents;
 use crate::cluster::{Node, NodeIndex, NodeKind, PoolName, QuotaConsumer};
 use crate::ranking::{NodeQueue, NodeRank, NodeRejection};
 use crate::remaining_quota::{RemainingQuota, Shortage};
@@ -304,10 +305,9 @@ pub(super) fn room_rules(tasks: &PendingTasks<'_>) -> RoomRules<'static> {
 }
 
 fn trial_rank(node: &Node<'_>, shape: &Shape<'_>) -> TrialRank {
-    let failed_on = None;
     TrialRank {
         kind: node.kind,
         is_out_of_use: !node.is_in_use,
-        usual_rank: NodeRank::new(node, shape, failed_on),
+        usual_rank: NodeRank::new(node, shape, FailedAgents::NONE),
     }
 }

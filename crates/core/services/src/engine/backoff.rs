@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use regency_planner::FailedAgents;
 use regency_state::model::Framework;
 use regency_types::{AgentId, ClusterTime, DurationMs, TaskId, TaskState};
 
 use super::LaunchHold;
-use crate::{Catalog, Definition, PathId, Service, Version};
+use crate::{Catalog, Definition, Instance, PathId, Service, Version};
 
 #[derive(Debug, Default)]
 struct Backoff {
@@ -20,7 +21,34 @@ struct Backoff {
     /// The failure count is reset if there is no further failure until then.
     reset_at: ClusterTime,
     last_cause: String,
-    last_agent: Option<AgentId>,
+    agents: FailureAgents,
+}
+
+/// The agents on which instances of a configuration have failed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct FailureAgents {
+    last: Option<AgentId>,
+    /// Those whose last failure came before the command.
+    before_command: BTreeSet<AgentId>,
+}
+
+impl FailureAgents {
+    fn add(&mut self, instance: &Instance) {
+        let agent = &instance.task.agent;
+        self.last = Some(agent.clone());
+        if instance.has_failed_to_launch() {
+            self.before_command.insert(agent.clone());
+        } else {
+            self.before_command.remove(agent);
+        }
+    }
+
+    pub(super) fn for_planner(&self) -> FailedAgents<'_> {
+        FailedAgents {
+            last: self.last.as_ref().map(AgentId::as_str),
+            before_command: self.before_command.iter().map(AgentId::as_str).collect(),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -104,7 +132,7 @@ impl Backoffs {
             // Also for an instance that was counted before: its message may arrive later than its state.
             if let Some(backoff) = self.delays.get_mut(&key(definition)) {
                 backoff.last_cause = describe(instance.state(), &instance.cause_of_end());
-                backoff.last_agent = Some(instance.task.agent.clone());
+                backoff.agents.add(instance);
             }
         }
     }
@@ -143,9 +171,9 @@ impl Backoffs {
         })
     }
 
-    /// The agent of the last failure of a definition.
-    pub(super) fn failed_on(&self, definition: &Definition) -> Option<AgentId> {
-        self.delays.get(&key(definition))?.last_agent.clone()
+    pub(super) fn failed_on(&self, definition: &Definition) -> FailureAgents {
+        let backoff = self.delays.get(&key(definition));
+        backoff.map(|it| it.agents.clone()).unwrap_or_default()
     }
 
     pub(super) fn reset(&mut self, app: &PathId) {

@@ -54,8 +54,7 @@ pub struct Demand {
     pub(super) only_on_agents: Option<OrdSet<AgentId>>,
     /// The default for apps that set no `acceptedResourceRoles`.
     pub(crate) default_roles: AcceptedRoles,
-    /// The agent on which an instance of the app last failed.
-    pub(super) failed_on: Option<AgentId>,
+    pub(super) failed_on: super::backoff::FailureAgents,
     /// A hash that changes with what an instance needs of an agent.
     pub(super) shape_digest: u128,
 

@@ -10,7 +10,7 @@
 
 use regency_planner::{Lane, Owner, RestartNeeds};
 use regency_state::model::Task;
-use regency_types::{AgentId, ClusterTime, DurationMs};
+use regency_types::{ClusterTime, DurationMs};
 
 use super::{Demand, LaunchHold};
 use crate::{Catalog, Service};
@@ -95,7 +95,7 @@ impl Demand {
             batch_max: usize::MAX,
             may_preempt,
             is_for_every_agent,
-            failed_on: self.failed_on.as_ref().map(AgentId::as_str),
+            failed_on: self.failed_on.for_planner(),
             restart: RestartNeeds {
                 n_lacking: n_lacking.saturating_sub(n_launched),
                 delay,

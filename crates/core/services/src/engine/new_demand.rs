@@ -58,7 +58,7 @@ impl Reconciler<'_, '_> {
             n_lacking: count,
             vacancies: Vec::new(),
             predecessor: None,
-            failed_on: None,
+            failed_on: Default::default(),
             awaits_document_writes: false,
             shape_digest: 0,
             // The number of the cluster's latest launch. Later launches of these instances reduce the demand.

@@ -40,6 +40,32 @@ fn groups_stay_even_when_scaling_up_and_down() {
 }
 
 #[test]
+fn only_a_failure_before_the_command_sends_an_instance_to_a_fuller_agent() {
+    use regency_wire::v1::{TaskStatus, task_status::Reason};
+    for (reason, expected) in [
+        (Some(Reason::ContainerLaunchFailed.into()), "bb"),
+        (None, "ab"),
+    ] {
+        let mut scene = Fixture::new(&["a", "b"]);
+        scene.put("web", app(json!({"instances": 2})));
+        scene.settle();
+        let mut tasks = scene.tasks("web").into_iter();
+        let task = tasks
+            .find(|it| scene.state.agent(&it.agent).unwrap().spec.hostname == "a")
+            .unwrap();
+        let status = TaskStatus {
+            reason,
+            ..TaskStatus::default()
+        };
+        scene.report_status(&task, TaskState::Failed, &status);
+        scene.settle();
+        scene.pass(5_000);
+        scene.settle();
+        assert_eq!(racks(&scene), expected);
+    }
+}
+
+#[test]
 fn unique_hosts_do_not_stop_an_upgrade_and_an_idle_engine_wants_no_offers() {
     let mut scene = Fixture::new(&["a", "b"]);
     for cmd in ["first", "second"] {
