@@ -21,7 +21,7 @@ pub struct AdmissionFlags {
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = positive)]
     pub agent_handshake_timeout: Duration,
 
-    /// Time for which an agent may confirm none of its pending commands before that is listed as a problem.
+    /// Time for which an agent may confirm none of its pending commands before it gets no new tasks.
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = positive)]
     pub agent_outbox_stall_timeout: Duration,
 }

@@ -207,6 +207,13 @@ impl Attachments {
         }
     }
 
+    /// Tells the agent's session that its outbox is stalled at this command.
+    pub(super) fn report_stall(&self, agent: &AgentId, command_seq: u64) {
+        if let Some(attachment) = self.lock().attached.get(agent) {
+            attachment.mailbox.report_stall(command_seq);
+        }
+    }
+
     /// Wakes all sessions to send their pending commands.
     pub(crate) fn send_all_pending_commands(&self) {
         for attachment in self.lock().attached.values() {

@@ -248,6 +248,9 @@ mod tests {
         );
         // One that was never attached here keeps them: it may not have found this leader yet.
         assert_eq!(judge(&cluster.state, now, TIMEOUT, |_| silent(20)), []);
+        let once_suspected = judge(&cluster.state, ClusterTime(30_000), TIMEOUT, |_| silent(25));
+        let offers = vec![offer];
+        assert!(once_suspected.contains(&Command::RescindOffers(RescindOffers { offers })));
     }
 
     #[test]

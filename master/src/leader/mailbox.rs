@@ -40,6 +40,8 @@ pub(crate) enum Mail {
 #[derive(Debug, Default)]
 struct Contents {
     is_sync_due: bool,
+    /// The command at which the leader has found the outbox stalled.
+    stalled_command_seq: Option<u64>,
     end: Option<AttachmentEnd>,
     messages: VecDeque<FrameworkMessage>,
 }
@@ -58,6 +60,15 @@ impl Mailbox {
     pub(super) fn request_sync(&self) {
         self.contents().is_sync_due = true;
         self.arrivals.notify_one();
+    }
+
+    /// Wakes nobody: the session reads it with the agent's next message. A silent agent gets no work anyway.
+    pub(super) fn report_stall(&self, command_seq: u64) {
+        self.contents().stalled_command_seq = Some(command_seq);
+    }
+
+    pub(crate) fn take_stall(&self) -> Option<u64> {
+        self.contents().stalled_command_seq.take()
     }
 
     pub(super) fn end(&self, end: AttachmentEnd) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use regency_leader_core::outboxes::OutboxProgress;
+use regency_leader_core::outboxes::{OutboxProgress, OutboxStall};
 use regency_types::AgentId;
 
 use super::Leader;
@@ -19,6 +19,9 @@ pub(super) async fn run(leader: Arc<Leader>) {
         tokio::time::sleep(PERIOD).await;
         let now_ms = leader.clock.monotonic_ms();
         leader.outboxes().observe(&leader.state().state, now_ms);
+        for (agent, stall) in leader.find_stalls() {
+            leader.attachments.report_stall(&agent, stall.command_seq);
+        }
     }
 }
 
@@ -27,15 +30,24 @@ impl Leader {
         self.outboxes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The agents that have attached in this term and confirm no commands, with the time since they last did.
-    pub(crate) fn stalled_outboxes(&self) -> BTreeMap<AgentId, Duration> {
+    /// The stalled outboxes of the agents that have attached in this term.
+    fn find_stalls(&self) -> Vec<(AgentId, OutboxStall)> {
         let timeout = self.config.admission.agent_outbox_stall_timeout;
         let now_ms = self.clock.monotonic_ms();
-        let mut stalled = self
-            .outboxes()
-            .stalled(&self.state().state, now_ms, timeout);
-        stalled.retain(|agent, _| self.attachments.last_contact_ms(agent).is_some());
+        let missed_ms = |since_ms| self.not_listening_ms(since_ms, now_ms);
+        let applied = self.state();
+        let progress = self.outboxes();
+        let stalled = progress.stalled(&applied.state, now_ms, timeout, missed_ms);
         stalled
+            .filter(|(agent, _)| self.attachments.last_contact_ms(agent).is_some())
+            .map(|(agent, stall)| (agent.clone(), stall))
+            .collect()
+    }
+
+    /// The agents that confirm no commands, with the time since they last did.
+    pub(crate) fn stalled_outboxes(&self) -> BTreeMap<AgentId, Duration> {
+        let stalls = self.find_stalls().into_iter();
+        stalls.map(|(agent, stall)| (agent, stall.age)).collect()
     }
 }
 
@@ -74,22 +86,28 @@ mod tests {
     fn an_outbox_is_stalled_until_its_first_command_is_confirmed() {
         let (mut cluster, agent) = two_launches();
         let mut progress = OutboxProgress::default();
+        // The leader did not listen for the first 5 s.
+        let missed_ms = |since_ms: u64| 5_000_u64.saturating_sub(since_ms);
         let mut n_stalled = |cluster: &Cluster, now_ms: u64| {
-            let stalled = progress.stalled(&cluster.state, now_ms, Duration::from_secs(30));
+            let timeout = Duration::from_secs(30);
+            let n_stalled = progress
+                .stalled(&cluster.state, now_ms, timeout, missed_ms)
+                .count();
             progress.observe(&cluster.state, now_ms);
-            stalled.len()
+            n_stalled
         };
+        // The large launch may take 50 s.
         assert_eq!(
-            [0, 29_999, 30_000].map(|ms| n_stalled(&cluster, ms)),
+            [0, 84_999, 85_000].map(|ms| n_stalled(&cluster, ms)),
             [0, 0, 1]
         );
         confirm(&mut cluster, &agent, 1);
         assert_eq!(
-            [40_000, 69_999, 70_000].map(|ms| n_stalled(&cluster, ms)),
+            [90_000, 119_999, 120_000].map(|ms| n_stalled(&cluster, ms)),
             [0, 0, 1]
         );
         confirm(&mut cluster, &agent, 2);
-        assert_eq!([80_000, 200_000].map(|ms| n_stalled(&cluster, ms)), [0, 0]);
+        assert_eq!([130_000, 200_000].map(|ms| n_stalled(&cluster, ms)), [0, 0]);
     }
 
     #[test]

@@ -3,8 +3,10 @@
 //! An agent's *outbox* holds the commands that it has not confirmed yet. Each problem names its runbook, such as
 //! `agent-unreachable`.
 
+use std::collections::BTreeMap;
+
 use regency_api::problems::{Problem, ProblemArea};
-use regency_state::model::{Agent, AgentPhase};
+use regency_state::model::{Agent, AgentPhase, AgentSpec};
 use regency_stats::AgentState;
 
 use super::{Observations, problem, short_duration};
@@ -48,10 +50,33 @@ pub(super) fn problems(observations: &Observations<'_>) -> Vec<Problem> {
             message,
         ));
     }
+    problems.extend(lack_of_fit_agents(observations));
     for agent in observations.state.agents() {
         add_agent_problems(observations, agent, &mut problems);
     }
     problems
+}
+
+/// The problem of a cluster of several agents in which each that is in use has a fault.
+fn lack_of_fit_agents(observations: &Observations<'_>) -> Option<Problem> {
+    let mut n_agents = 0;
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for agent in observations.state.agents().filter(|it| it.is_active()) {
+        agent.spec.faults().next()?;
+        n_agents += 1;
+        for fault in agent.spec.faults() {
+            *counts.entry(fault).or_default() += 1;
+        }
+    }
+    let causes: Vec<_> = counts
+        .iter()
+        .map(|(fault, n)| format!("{n} with {fault}"))
+        .collect();
+    let message = format!(
+        "all {n_agents} agents are unfit, so no task starts: {}",
+        causes.join(", ")
+    );
+    (n_agents > 1).then(|| problem(ProblemArea::Agents, "agent-unfit", "cluster", message))
 }
 
 fn add_agent_problems(observations: &Observations<'_>, agent: &Agent, problems: &mut Vec<Problem>) {
@@ -83,7 +108,11 @@ fn add_agent_problems(observations: &Observations<'_>, agent: &Agent, problems: 
         );
         return;
     }
-    for fault in agent.spec.faults() {
+    for fault in agent
+        .spec
+        .faults()
+        .filter(|it| *it != AgentSpec::OUTBOX_STALLED)
+    {
         let runbook = if fault.starts_with("docker") {
             "docker-unreachable"
         } else if fault.starts_with("disk") {
@@ -97,10 +126,11 @@ fn add_agent_problems(observations: &Observations<'_>, agent: &Agent, problems: 
         );
     }
     // An agent with a disk fault confirms nothing, and is listed above.
-    if let Some(age) = observations.stalled_outboxes.get(&agent.id)
+    let stall_age = observations.stalled_outboxes.get(&agent.id);
+    if (stall_age.is_some() || agent.spec.is_outbox_stalled())
         && !agent.spec.faults().any(|it| it.starts_with("disk"))
     {
-        let age = short_duration(*age);
+        let age = stall_age.map_or("a while".to_owned(), |it| short_duration(*it));
         let n_pending = agent.outbox.len();
         add(
             "agent-outbox-stalled",

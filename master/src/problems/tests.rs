@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 
 use regency_raft_store::ProcessReport;
 use regency_services::Unrestricted;
+use regency_state::{Command, RaiseFeatureLevel, ReregisterAgent};
 use regency_types::{NodeId, WallTime};
 
 use super::*;
 use crate::query::fixture::Cluster;
 
 fn problems_with(masters: MasterObservations) -> Vec<Problem> {
-    let state = &Cluster::new().state;
+    problems_of(&Cluster::new().state, masters)
+}
+
+fn problems_of(state: &regency_state::State, masters: MasterObservations) -> Vec<Problem> {
     list(&Observations {
         state,
         stats: &ClusterStats::from_state(state),
@@ -63,6 +67,34 @@ fn the_clock_that_differs_is_named_and_a_long_kind_is_cut() {
         ]
     );
     assert_eq!(messages[2 + SUBJECTS_MAX..], ["and 5 more of this kind"]);
+}
+
+#[test]
+fn a_cluster_without_a_fit_agent_is_listed_with_the_causes() {
+    let mut cluster = Cluster::new();
+    let level = regency_state::FEATURE_LEVEL_ABILITIES;
+    cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
+    let agents = [1, 2].map(|n| cluster.agent_at(n, &format!("10.0.0.{n}:5051"), "cpus:1"));
+    let mut summaries = Vec::new();
+    for (id, fault) in agents.iter().zip(["no-processes", "outbox-stalled"]) {
+        let agent = cluster.state.agent(id).expect("it is registered").clone();
+        let mut spec = agent.spec.clone();
+        spec.set_faults(&[fault.to_owned()]);
+        cluster.ok(Command::ReregisterAgent(ReregisterAgent {
+            agent: id.clone(),
+            epoch: agent.epoch,
+            boot: agent.boot,
+            spec,
+        }));
+        let problems = problems_of(&cluster.state, MasterObservations::default());
+        let summary = problems
+            .into_iter()
+            .find(|it| it.runbook == "agent-unfit" && it.subject == "cluster");
+        summaries.push(summary.map(|it| it.message));
+    }
+    let all =
+        "all 2 agents are unfit, so no task starts: 1 with no-processes, 1 with outbox-stalled";
+    assert_eq!(summaries, [None, Some(all.to_owned())]);
 }
 
 /// Alerts on rates and trends, and on what no single master can see.

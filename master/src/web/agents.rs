@@ -155,6 +155,7 @@ pub(super) fn detail_page(
         div.card {
             (definition_list(vec![
                 ("ID", html! { (agent.id) }),
+                ("No new tasks because of", html! { (agent.spec.faults().collect::<Vec<_>>().join(", ")) }),
                 ("Certificate name", html! { (certificate_name.unwrap_or_default()) }),
                 ("Address", html! { (agent.spec.address) }),
                 ("Version", html! { (agent.spec.version) }),

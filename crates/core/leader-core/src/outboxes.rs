@@ -1,7 +1,8 @@
 //! The progress of agents' outboxes: which of them are stalled, and how long a large command may take.
 //!
 //! An agent's *outbox* holds the numbered commands that it has not confirmed yet. The oldest of them is its *head*.
-//! An outbox is *stalled* if its head stays the same for too long.
+//! An outbox is *stalled* if its head stays the same for too long, not counting the time in which the leader did not
+//! listen, nor that which a large command needs on a slow link.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,7 +56,7 @@ struct OutboxHead {
 }
 
 /// The number of the head; `None` if the outbox is empty or the agent is not registered.
-fn head_command_seq(agent: &Agent) -> Option<u64> {
+pub(crate) fn head_command_seq(agent: &Agent) -> Option<u64> {
     if !agent.is_registered() {
         return None;
     }
@@ -83,20 +84,34 @@ impl OutboxProgress {
         self.0 = heads.collect();
     }
 
-    /// The agents that have confirmed no command for `timeout` or longer, with that time.
-    #[must_use]
-    pub fn stalled(
-        &self,
-        state: &State,
+    /// The stalled outboxes. `missed_ms` is as in [`crate::liveness::silence`].
+    pub fn stalled<'a>(
+        &'a self,
+        state: &'a State,
         now_ms: u64,
         timeout: Duration,
-    ) -> BTreeMap<AgentId, Duration> {
-        let stalled = self.0.iter().filter_map(|(id, head)| {
-            let age = Duration::from_millis(now_ms.saturating_sub(head.since_ms));
-            let is_stalled =
-                age >= timeout && head_command_seq(state.agent(id)?)? == head.command_seq;
-            is_stalled.then(|| (id.clone(), age))
-        });
-        stalled.collect()
+        missed_ms: impl Fn(u64) -> u64 + 'a,
+    ) -> impl Iterator<Item = (&'a AgentId, OutboxStall)> {
+        self.0.iter().filter_map(move |(id, head)| {
+            let listened_ms = now_ms
+                .saturating_sub(head.since_ms)
+                .saturating_sub(missed_ms(head.since_ms));
+            let age = Duration::from_millis(listened_ms);
+            let command_seq = head.command_seq;
+            let agent = state.agent(id)?;
+            let is_stalled = age >= timeout
+                && head_command_seq(agent)? == command_seq
+                && age >= timeout + transfer_time(state, agent);
+            is_stalled.then_some((id, OutboxStall { command_seq, age }))
+        })
     }
+}
+
+/// An outbox whose head is not confirmed.
+#[derive(Debug, Clone, Copy)]
+pub struct OutboxStall {
+    /// The number of its head.
+    pub command_seq: u64,
+    /// The time for which the leader has waited.
+    pub age: Duration,
 }

@@ -43,6 +43,9 @@ impl SessionDriver<'_> {
     async fn handle_message(&mut self, message: wire::AgentMessage) -> Result<(), SessionEnded> {
         self.record_contact();
         self.record_health_from_pong(&message).await?;
+        if let Some(command_seq) = self.mailbox.take_stall() {
+            self.session.set_stalled_at(command_seq);
+        }
         self.handle_input(Input::Contact).await?;
         let Some(part) = message.message else {
             return Ok(());

@@ -40,6 +40,7 @@ use regency_state::{Command, Outcome, State, Verdict};
 use regency_types::AgentId;
 
 use crate::agent_conflict::{AddressConflict, ConflictingAgent};
+use crate::outboxes::head_command_seq;
 
 use entries::PendingEntries;
 use message::{AttachRefusal, Drain, InboundMessage, OutboundMessage, Reason};
@@ -161,6 +162,8 @@ pub struct Session {
     leader: LeaderContext,
     attach: AttachRequest,
     phase: Phase,
+    /// The number of the command at which the agent's outbox is stalled. The agent is unfit until it confirms that.
+    stalled_command_seq: Option<u64>,
 }
 
 /// The stage of a session.
@@ -237,15 +240,24 @@ impl Session {
     #[must_use]
     pub fn begin(
         leader: LeaderContext,
-        attach: AttachRequest,
+        mut attach: AttachRequest,
         state: &State,
     ) -> (Self, Vec<Action>) {
+        // The verdict outlasts attachments and leaders.
+        let stalled_command_seq = state
+            .agent_of_epoch(attach.epoch)
+            .filter(|it| it.spec.is_outbox_stalled())
+            .and_then(|it| head_command_seq(it));
+        attach
+            .spec
+            .set_outbox_stalled(stalled_command_seq.is_some());
         let mut step = Step::default();
         let phase = admission::begin(leader, &attach, state, &mut step);
         let session = Self {
             leader,
             attach,
             phase,
+            stalled_command_seq,
         };
         (session, step.0)
     }
@@ -259,6 +271,22 @@ impl Session {
     /// Sets the agent's current faults, for which it cannot run new tasks. The next [`Input::Contact`] commits them.
     pub fn set_faults(&mut self, faults: &[String]) {
         self.attach.spec.set_faults(faults);
+    }
+
+    /// Makes the agent unfit until it confirms this command. The next [`Input::Contact`] commits that.
+    pub fn set_stalled_at(&mut self, command_seq: u64) {
+        self.stalled_command_seq = Some(command_seq);
+    }
+
+    fn update_stall_fault(&mut self, state: &State) {
+        if self.stalled_command_seq.is_some() {
+            let agent = state.agent_of_epoch(self.attach.epoch);
+            let head = agent.and_then(|it| head_command_seq(it));
+            self.stalled_command_seq.take_if(|it| Some(*it) != head);
+        }
+        self.attach
+            .spec
+            .set_outbox_stalled(self.stalled_command_seq.is_some());
     }
 
     /// Sets the ports that `regency discovery` cannot bind on the agent's machine; `None` if it does not run there. The
@@ -288,6 +316,9 @@ impl Session {
 
     /// Handles one input, and returns the actions to carry out.
     pub fn handle(&mut self, input: Input, state: &State) -> Vec<Action> {
+        if matches!(input, Input::Contact) {
+            self.update_stall_fault(state);
+        }
         let mut step = Step::default();
         let phase = std::mem::replace(&mut self.phase, Phase::Over);
         let leader = self.leader;

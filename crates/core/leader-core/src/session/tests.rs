@@ -223,6 +223,36 @@ fn a_fault_withholds_an_agent_until_it_is_gone() {
 }
 
 #[test]
+fn a_stalled_outbox_is_a_fault_in_every_session_until_a_confirmation() {
+    let (mut state, mut session, agent) = attached();
+    let level = FEATURE_LEVEL_ABILITIES;
+    ok(
+        &mut state,
+        Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
+    );
+    let is_withheld_after = |session: &mut Session, state: &mut State, input| {
+        for input in [input, Input::Contact] {
+            let actions = session.handle(input, state);
+            answer(session, state, actions);
+        }
+        let record = state.agent(&agent).expect("it is registered");
+        crate::allocation::withhold_reason(record, true).is_some()
+    };
+    // Two unknown executors are to be shut down.
+    assert!(!is_withheld_after(
+        &mut session,
+        &mut state,
+        resync(0, &["e1", "e2"])
+    ));
+    session.set_stalled_at(1);
+    session.set_faults(&[]);
+    assert!(is_withheld_after(&mut session, &mut state, Input::Sync));
+    let (mut session, _) = attach(&mut state, newcomer());
+    assert!(is_withheld_after(&mut session, &mut state, Input::Sync));
+    assert!(!is_withheld_after(&mut session, &mut state, resync(1, &[])));
+}
+
+#[test]
 fn a_discovery_is_stored_once_and_withholds_nothing() {
     let mut state = cluster();
     let level = FEATURE_LEVEL_ABILITIES;

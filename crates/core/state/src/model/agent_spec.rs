@@ -40,6 +40,24 @@ impl AgentSpec {
         words.filter_map(|word| word.strip_prefix(FAULT_PREFIX))
     }
 
+    /// The one fault that is the leader's verdict: the agent confirms no commands.
+    pub const OUTBOX_STALLED: &'static str = "outbox-stalled";
+
+    /// Whether it has the fault [`Self::OUTBOX_STALLED`].
+    #[must_use]
+    pub fn is_outbox_stalled(&self) -> bool {
+        self.faults().any(|it| it == Self::OUTBOX_STALLED)
+    }
+
+    /// Adds or removes that fault.
+    pub fn set_outbox_stalled(&mut self, is_stalled: bool) {
+        if is_stalled != self.is_outbox_stalled() {
+            let others = self.faults().filter(|it| *it != Self::OUTBOX_STALLED);
+            let all = others.chain(is_stalled.then_some(Self::OUTBOX_STALLED));
+            self.set_faults(&all.map(str::to_owned).collect::<Vec<_>>());
+        }
+    }
+
     /// Replaces its faults.
     pub fn set_faults(&mut self, faults: &[String]) {
         self.abilities
