@@ -216,7 +216,7 @@ fn attempt_table(run: &Run) -> Markup {
         })
         .hidden_if_empty(),
         Column::text("Message", |row: &Attempt| {
-            row.message.clone().unwrap_or_default()
+            row.message.clone().or(row.step_text()).unwrap_or_default()
         })
         .hidden_if_empty(),
     ];

@@ -304,6 +304,10 @@ pub struct Attempt {
     pub attempt: u32,
     /// Its state.
     pub state: RunState,
+    /// What its agent does for it other than run its command: `prepare`, `fetch` or `kill`. Downloads are told from
+    /// other preparations only with the parameter `progress=true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
     /// The status that a shell would give, once it has ended.
     pub exit_status: Option<u8>,
     /// The message of its end.
@@ -316,6 +320,19 @@ pub struct Attempt {
     pub progress: Option<String>,
     /// The end of its stderr, for the failure that the run reports.
     pub stderr: Option<String>,
+}
+
+impl Attempt {
+    /// Its step in words.
+    #[must_use]
+    pub fn step_text(&self) -> Option<String> {
+        Some(match self.step.as_deref()? {
+            "prepare" => "not begun: the agent prepares it".to_owned(),
+            "fetch" => "not begun: the agent fetches its files".to_owned(),
+            "kill" => "the agent kills it".to_owned(),
+            other => format!("in the step '{other}'"),
+        })
+    }
 }
 
 /// The body of a request for a run; it may be empty.

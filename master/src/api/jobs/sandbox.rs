@@ -8,7 +8,7 @@ use axum::body::to_bytes;
 use axum::http::Request;
 use futures::StreamExt as _;
 use futures::future::join_all;
-use regency_api::jobs::Run;
+use regency_api::jobs::{Attempt, Run};
 use regency_auth::Caller;
 use regency_jobs::engine::{STDERR_BYTES, StderrRequest};
 use regency_workload::Error;
@@ -89,31 +89,36 @@ impl<'a> SandboxFile<'a> {
 }
 
 impl RequestContext {
-    /// With the parameter `progress`, gives running attempts the last line of their file `progress`.
+    /// With the parameter `progress`, gives running attempts the last line of their file `progress`, and tells downloads
+    /// from other preparations by the last line of `stderr`, to which the fetcher of every release logs.
     pub(super) async fn add_progress(&self, runs: &mut [Run]) -> Result<(), Error> {
         if !self.parameters.bool_or("progress", false)? {
             return Ok(());
         }
         let attempts = runs.iter_mut().flat_map(|run| &mut run.attempts);
-        let running =
-            attempts.filter(|attempt| !attempt.state.has_ended() && attempt.started_ms.is_some());
-        let reads = running.take(PROGRESS_ATTEMPTS_MAX).map(|attempt| async {
-            let agent = attempt.agent_id.as_deref().unwrap_or_default();
-            let file =
-                SandboxFile::new(&self.cx, self.caller(), agent, &attempt.task_id, "progress");
-            let text = timeout(PROGRESS_TIMEOUT, file.tail(PROGRESS_BYTES))
-                .await
-                .ok()
-                .flatten()
-                .unwrap_or_default();
-            attempt.progress = text
-                .split(['\n', '\r'])
-                .map(str::trim)
-                .rfind(|line| !line.is_empty())
-                .map(str::to_owned);
+        let active = attempts.filter(|attempt| !attempt.state.has_ended());
+        let reads = active.take(PROGRESS_ATTEMPTS_MAX).map(|attempt| async {
+            if attempt.started_ms.is_some() {
+                attempt.progress = self.last_line(attempt, "progress").await;
+            } else if attempt.step.as_deref() == Some("prepare") {
+                let line = self.last_line(attempt, "stderr").await;
+                if line.is_some_and(|it| it.starts_with("Fetching ")) {
+                    attempt.step = Some("fetch".to_owned());
+                }
+            }
         });
         join_all(reads.collect::<Vec<_>>()).await;
         Ok(())
+    }
+
+    async fn last_line(&self, attempt: &Attempt, name: &str) -> Option<String> {
+        let agent = attempt.agent_id.as_deref().unwrap_or_default();
+        let file = SandboxFile::new(&self.cx, self.caller(), agent, &attempt.task_id, name);
+        let text = timeout(PROGRESS_TIMEOUT, file.tail(PROGRESS_BYTES))
+            .await
+            .ok()??;
+        let mut lines = text.split(['\n', '\r']).map(str::trim);
+        lines.rfind(|line| !line.is_empty()).map(str::to_owned)
     }
 }
 

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use regency_api::jobs::{self as api, IndexCounts, RunList, RunState, Workflow};
 use regency_planner::Owner;
-use regency_types::AgentId;
+use regency_state::model::Task;
+use regency_types::{AgentId, TaskState};
 use regency_workload::Error;
 use regency_workload::framework::JOBS;
 use regency_workload::template::Labels;
@@ -203,6 +204,7 @@ impl View<'_> {
             } else {
                 RunState::Running
             },
+            step: task.and_then(|it| step_of(it)).map(str::to_owned),
             started_ms: task.and_then(|it| command_start_time(it)).map(|it| it.0),
             ..api::Attempt::default()
         }
@@ -229,6 +231,16 @@ impl View<'_> {
                 .map(|it| it.text.clone()),
             ..api::Attempt::default()
         }
+    }
+}
+
+fn step_of(task: &Task) -> Option<&'static str> {
+    match task.state {
+        _ if task.is_terminal() => None,
+        TaskState::Unreachable => None,
+        _ if task.kill.is_some() => Some("kill"),
+        TaskState::Staging | TaskState::Starting => Some("prepare"),
+        _ => None,
     }
 }
 

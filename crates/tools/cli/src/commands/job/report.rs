@@ -10,7 +10,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use regency_api::jobs::{
-    Applied, AppliedJob, JobList, JobStatus, JobSummary, Run, RunList, RunState, Workflow,
+    Applied, AppliedJob, Attempt, JobList, JobStatus, JobSummary, Run, RunList, RunState, Workflow,
 };
 
 use crate::commands::clusters::with_cluster_flag;
@@ -79,15 +79,24 @@ fn reason_and_last_preemption(run: &Run) -> Vec<String> {
 
 /// The last line that up to three attempts wrote to their `progress` files.
 fn progress_lines(run: &Run) -> Vec<String> {
+    attempt_lines(run, |it| it.progress.clone())
+}
+
+fn step_lines(run: &Run) -> Vec<String> {
+    attempt_lines(run, Attempt::step_text)
+}
+
+/// The lines of the first three attempts that have one.
+fn attempt_lines(run: &Run, line: impl Fn(&Attempt) -> Option<String>) -> Vec<String> {
     let lines = run
         .attempts
         .iter()
-        .filter_map(|it| Some((it.index, it.progress.as_ref()?)));
+        .filter_map(|it| Some((it.index, line(it)?)));
     let lines = lines.take(3).map(|(index, line)| {
         if run.indexes.total > 1 {
             format!("[{index}] {line}")
         } else {
-            line.clone()
+            line
         }
     });
     lines.collect()
@@ -212,7 +221,7 @@ fn runs_table(all: &[Run]) -> String {
             run.state.name().to_owned(),
             format_time(run.created_ms),
             or_dash(format_elapsed(run.started_ms, run.finished_ms)),
-            or_dash(Some(details(run).join("; "))),
+            or_dash(Some([details(run), step_lines(run)].concat().join("; "))),
         ]
     });
     table(["run", "state", "created", "took", "details"], rows)
@@ -375,7 +384,13 @@ fn attempts_table(run: &Run) -> String {
             or_dash(attempt.hostname.clone().or(attempt.agent_id.clone())),
             or_dash(attempt.started_ms.map(format_time)),
             or_dash(format_elapsed(attempt.started_ms, attempt.finished_ms)),
-            or_dash(attempt.message.clone().or(attempt.progress.clone())),
+            or_dash(
+                attempt
+                    .message
+                    .clone()
+                    .or(attempt.step_text())
+                    .or(attempt.progress.clone()),
+            ),
         ]
     });
     let header = [
