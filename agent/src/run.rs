@@ -45,6 +45,7 @@ use crate::containerizer::launcher::{
 use crate::containerizer::operator_containers::{self, Containers};
 use crate::containerizer::restart_loop;
 use crate::containerizer::self_test::{self, SelfTest};
+use crate::containerizer::step_watch;
 use crate::containerizer::tasks::{self, TaskEvent, Tasks};
 use crate::containerizer::volumes::{self, VolumeRules};
 use crate::flags::{AgentFlags, OperatorFlags};
@@ -132,7 +133,7 @@ pub async fn run_until(
     let (senders, inbox) = channels();
     // By this channel the driver asks the `attach` task to leave its stream to a master.
     let (leave_requests, leave_requests_rx) = mpsc::channel(EVENTS_MAX);
-    let host = local_host(&context, &description, fetcher, &senders.tasks, live_shims)?;
+    let host = local_host(&context, &description, fetcher, &senders.tasks, live_shims);
     let constants = constants(&flags, &context, &description, &security);
     let request_guard = Guard::new(&security, &context, &durable);
     let core = Core::new(durable, timing(&flags));
@@ -226,7 +227,7 @@ impl Startup {
         log_if_not_traversable(flags, &directory);
         let listener = listen(flags).await?;
         let bound = listener.local_addr()?;
-        let host_facts = directory.host_fact_files();
+        let host_facts = directory.host_fact_files()?;
         let description = AgentDescription::new(flags, bound, directory.root(), &host_facts)?;
         let offered_gpus = description.resources.scalar("gpus");
         let gpus = flags
@@ -343,7 +344,7 @@ async fn recover_tasks(
         let durable = durable.clone();
         let policy = gc_policy(flags);
         move || {
-            kill_strays(&context);
+            kill_strays(&context).context("cannot look for the tasks of an earlier agent")?;
             let (processes, live_shims) = tasks::recover_processes(&context, &durable)
                 .context("cannot look for the tasks that ran before")?;
             if let Some(gpus) = &context.gpus {
@@ -374,8 +375,8 @@ async fn recover_tasks(
     Ok((recovered_processes, live_shims))
 }
 
-fn kill_strays(context: &LaunchContext) {
-    let n_strays = strays::kill_other_epochs(context);
+fn kill_strays(context: &LaunchContext) -> std::io::Result<()> {
+    let n_strays = strays::kill_other_epochs(context)?;
     if n_strays > 0 {
         tracing::warn!(
             n_strays,
@@ -383,6 +384,7 @@ fn kill_strays(context: &LaunchContext) {
         );
         ::metrics::counter!(metrics::STRAYS_KILLED_TOTAL).increment(n_strays as u64);
     }
+    Ok(())
 }
 
 /// Takes over the nested and standalone containers of the last run, and removes the cgroups that no container has.
@@ -400,7 +402,8 @@ async fn recover_containers(
         let found = Containers::recover(context, fetcher, limits)
             .context("cannot look for the containers that were launched before")?;
         // A container whose record cannot be read was not recovered, but may still run, so it keeps its cgroup.
-        isolation.remove_unknown_cgroups(|name| records_dir.join(name).exists());
+        isolation
+            .remove_unknown_cgroups(|name| records_dir.join(name).try_exists().unwrap_or(true));
         Ok(found)
     });
     containers.await?
@@ -442,15 +445,14 @@ fn local_host(
     fetcher: Arc<Fetcher>,
     events: &mpsc::Sender<TaskEvent>,
     live_shims: Vec<(LaunchId, Shim)>,
-) -> anyhow::Result<LocalHost> {
+) -> LocalHost {
     let hostname = description.info.hostname.clone();
-    let checks = Checks::new(Arc::clone(context), hostname, events.clone())
-        .context("cannot make a client for HTTP checks")?;
+    let checks = Checks::new(Arc::clone(context), hostname, events.clone());
     let mut tasks = Tasks::new(Arc::clone(context), fetcher, events.clone());
     for (id, shim) in live_shims {
         tasks.adopt(id, shim);
     }
-    Ok(LocalHost { tasks, checks })
+    LocalHost { tasks, checks }
 }
 
 fn constants(
@@ -512,7 +514,7 @@ fn spawn_disk_watchers(
 
 fn spawn_fitness_watchers(background: &mut TaskSet, context: &Arc<LaunchContext>) {
     background.spawn_infallible("self-test", self_test::run(Arc::clone(context)));
-    background.spawn_infallible("steps", self_test::watch_steps(Arc::clone(context)));
+    background.spawn_infallible("steps", step_watch::run(Arc::clone(context)));
     let restarts = restart_loop::watch(context.paths.short_runs(), Arc::clone(&context.faults));
     background.spawn_infallible("restarts", restarts);
 }

@@ -16,7 +16,6 @@ use crate::containerizer::gc::sandboxes;
 use crate::containerizer::launcher::markers::{CONTAINER, WORK_DIR, WORK_DIR_ID};
 use crate::containerizer::launcher::strays::Environment;
 use crate::os::mountinfo;
-use crate::os::process::all_pids;
 use crate::shim::protocol::constants::{CHECK_FLAG, DESTROY_SIGNAL, SHIM_MARK};
 
 /// How long shims may take to kill their commands.
@@ -104,16 +103,21 @@ fn find_shims(work_dir: &Path) -> anyhow::Result<BTreeMap<i32, String>> {
     }
     let root = work_dir.canonicalize().with_context(unreadable)?;
     let work_dir_id = mountinfo::directory_id(&root).with_context(unreadable)?;
-    let shims = all_pids().into_iter().filter_map(|pid| {
-        let container = supervised_container(pid, &root, &work_dir_id)?;
-        Some((pid, container))
-    });
-    Ok(shims.collect())
+    let mut shims = BTreeMap::new();
+    for (pid, environment) in Environment::read_all().context("cannot read /proc")? {
+        let container = supervised_container(pid, &environment, &root, &work_dir_id);
+        shims.extend(container.map(|it| (pid, it)));
+    }
+    Ok(shims)
 }
 
 /// The container id of the process `pid`, if it is the shim of a task of the work directory `root`.
-fn supervised_container(pid: i32, root: &Path, work_dir_id: &str) -> Option<String> {
-    let environment = Environment::read(pid)?;
+fn supervised_container(
+    pid: i32,
+    environment: &Environment,
+    root: &Path,
+    work_dir_id: &str,
+) -> Option<String> {
     environment.get(SHIM_MARK)?;
     let is_ours = match environment.get(WORK_DIR_ID) {
         Some(shim_dir_id) => shim_dir_id == work_dir_id,

@@ -27,5 +27,6 @@ pub(crate) mod launcher;
 pub(crate) mod operator_containers;
 pub(crate) mod restart_loop;
 pub(crate) mod self_test;
+pub(crate) mod step_watch;
 pub(crate) mod tasks;
 pub(crate) mod volumes;

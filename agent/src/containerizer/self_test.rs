@@ -2,19 +2,19 @@
 //!
 //! It runs periodically, and whenever a launch or a probe fails, so that the agent's trouble is not held against a task.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::launcher::LaunchContext;
-use crate::metrics;
+use super::launcher::{LaunchContext, SetupError};
 use crate::os::files;
 use crate::state::faults::{Fault, Faults};
 
@@ -30,6 +30,8 @@ const DISK_STALLED_AFTER: Duration = Duration::from_secs(20);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A launch needs a shim, a command and two threads for its output.
 const PROCESSES_PER_LAUNCH: usize = 4;
+/// After a failure the test asks for room for this many launches: others that failed with it have just freed theirs.
+const LAUNCHES_AFTER_FAILURE: usize = 4;
 const PIPES_PER_LAUNCH: usize = 4;
 
 /// The handle by which a round is asked for.
@@ -37,6 +39,8 @@ const PIPES_PER_LAUNCH: usize = 4;
 pub(crate) struct SelfTest {
     request: Notify,
     rounds: watch::Sender<RoundCounts>,
+    /// The agent's own errors in launches since the last round. They may be over before a test can find them.
+    launch_errors: Mutex<BTreeMap<Fault, String>>,
 }
 
 #[derive(Debug, Default)]
@@ -46,6 +50,21 @@ struct RoundCounts {
 }
 
 impl SelfTest {
+    /// Like [`Self::run_now`], and counts the error as a failed test if it is of the agent's own files or processes.
+    pub(crate) async fn run_after(&self, error: &anyhow::Error) {
+        if let Some(fault) = error.downcast_ref().and_then(SetupError::fault) {
+            let errors = self.launch_errors.lock();
+            let mut errors = errors.unwrap_or_else(PoisonError::into_inner);
+            errors.insert(fault, format!("a launch failed: {}", error.root_cause()));
+        }
+        self.run_now().await;
+    }
+
+    fn take_launch_errors(&self) -> BTreeMap<Fault, String> {
+        let errors = self.launch_errors.lock();
+        std::mem::take(&mut errors.unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Brings the faults up to date, after a failure that may be the agent's own.
     pub(crate) async fn run_now(&self) {
         let mut rounds = self.rounds.subscribe();
@@ -57,12 +76,12 @@ impl SelfTest {
 }
 
 /// The faults that this test raises, with the last failure of each.
-struct Verdicts<'a> {
+struct RaisedFaults<'a> {
     faults: &'a Faults,
-    failed_at: std::collections::BTreeMap<Fault, Instant>,
+    failed_at: BTreeMap<Fault, Instant>,
 }
 
-impl Verdicts<'_> {
+impl RaisedFaults<'_> {
     fn record(&mut self, fault: Fault, cause: Option<String>) {
         let has_passed_long = |at: &Instant| at.elapsed() >= FIT_AFTER;
         if cause.is_some() {
@@ -80,61 +99,50 @@ pub(crate) async fn run(context: Arc<LaunchContext>) {
     let handle = &context.self_test;
     // An address behind NAT was never local.
     let local_ip = Some(context.address.ip()).filter(|ip| UdpSocket::bind((*ip, 0)).is_ok());
-    let mut verdicts = Verdicts {
+    let mut raised = RaisedFaults {
         faults: &context.faults,
         failed_at: Default::default(),
     };
     loop {
-        let interval = if verdicts.failed_at.is_empty() {
+        let interval = if raised.failed_at.is_empty() {
             INTERVAL
         } else {
             INTERVAL_WHILE_UNFIT
         };
-        let _ = timeout(interval, handle.request.notified()).await;
+        let n_launches = match timeout(interval, handle.request.notified()).await {
+            Ok(()) => LAUNCHES_AFTER_FAILURE,
+            Err(_elapsed) => 1,
+        };
         handle.rounds.send_modify(|it| it.begun += 1);
-        verdicts.record(Fault::NoDescriptors, lack_of_descriptors());
-        verdicts.record(Fault::NoProcesses, lack_of_processes());
-        verdicts.record(Fault::AddressLost, local_ip.and_then(loss_of_address));
-        test_disk(&context, &mut verdicts).await;
+        for (fault, cause) in handle.take_launch_errors() {
+            raised.record(fault, Some(cause));
+        }
+        raised.record(Fault::NoDescriptors, lack_of_descriptors(n_launches));
+        raised.record(Fault::NoProcesses, lack_of_processes(n_launches));
+        raised.record(Fault::AddressLost, local_ip.and_then(loss_of_address));
+        test_disk(&context, &mut raised).await;
         handle.rounds.send_modify(|it| it.ended += 1);
         sleep(INTERVAL_MIN).await;
     }
 }
 
-/// Keeps the gauge of overdue steps current, and makes room for the datagrams of shims. Runs until the agent exits.
-pub(crate) async fn watch_steps(context: Arc<LaunchContext>) {
-    let mut n_before = 0;
-    loop {
-        sleep(INTERVAL / 2).await;
-        if let Err(error) = context.unwritten_files.receive() {
-            tracing::warn!(%error, "cannot receive from shims");
-        }
-        let overdue = context.steps.overdue();
-        ::metrics::gauge!(metrics::STEPS_OVERDUE).set(overdue.len() as f64);
-        if overdue.len() > n_before {
-            tracing::warn!(
-                n_overdue = overdue.len(),
-                newest = overdue.last(),
-                "step is overdue"
-            );
-        }
-        n_before = overdue.len();
-    }
-}
-
-fn lack_of_descriptors() -> Option<String> {
-    let pipes: io::Result<Vec<_>> = (0..PIPES_PER_LAUNCH).map(|_| io::pipe()).collect();
+fn lack_of_descriptors(n_launches: usize) -> Option<String> {
+    let pipes: io::Result<Vec<_>> = (0..n_launches * PIPES_PER_LAUNCH)
+        .map(|_| io::pipe())
+        .collect();
     Some(format!("cannot open files: {}", pipes.err()?))
 }
 
 /// Threads count against the same limits as processes (clone(2), EAGAIN), and cost less.
-fn lack_of_processes() -> Option<String> {
+fn lack_of_processes(n_launches: usize) -> Option<String> {
     let gate = RwLock::new(());
     let error = std::thread::scope(|scope| {
         // The threads wait for this, so that all exist at once.
         let _closed = gate.write();
         let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, || drop(gate.read()));
-        (0..PROCESSES_PER_LAUNCH).map(spawn).find_map(Result::err)
+        (0..n_launches * PROCESSES_PER_LAUNCH)
+            .map(spawn)
+            .find_map(Result::err)
     })?;
     Some(format!("cannot start processes: {error}"))
 }
@@ -145,22 +153,22 @@ fn loss_of_address(ip: IpAddr) -> Option<String> {
         .then(|| format!("this machine no longer has the address {ip}"))
 }
 
-async fn test_disk(context: &LaunchContext, verdicts: &mut Verdicts<'_>) {
+async fn test_disk(context: &LaunchContext, raised: &mut RaisedFaults<'_>) {
     let path = context.paths.self_test();
     let mut writing = tokio::task::spawn_blocking(move || write_and_sync(&path));
     let (result, stall) = match timeout(DISK_STALLED_AFTER, &mut writing).await {
         Ok(result) => (result, None),
         Err(_) => {
             let stall = format!("a write in --work-dir takes more than {DISK_STALLED_AFTER:?}");
-            verdicts.record(Fault::DiskStalled, Some(stall.clone()));
+            raised.record(Fault::DiskStalled, Some(stall.clone()));
             (writing.await, Some(stall))
         }
     };
-    verdicts.record(Fault::DiskStalled, stall);
+    raised.record(Fault::DiskStalled, stall);
     let error = result.map_err(io::Error::other).flatten().err();
     let error = error.filter(|error| !has_other_fault(error));
     let cause = error.map(|error| format!("cannot use --work-dir: {error}"));
-    verdicts.record(Fault::DiskFailing, cause);
+    raised.record(Fault::DiskFailing, cause);
 }
 
 fn write_and_sync(path: &Path) -> io::Result<()> {
@@ -185,13 +193,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_fault_ends_when_its_test_has_passed_for_a_while() {
         let faults = Faults::default();
-        let mut verdicts = Verdicts {
+        let mut raised = RaisedFaults {
             faults: &faults,
             failed_at: Default::default(),
         };
         let mut names_after = async |pause, cause: Option<&str>| {
             sleep(pause).await;
-            verdicts.record(Fault::NoProcesses, cause.map(str::to_owned));
+            raised.record(Fault::NoProcesses, cause.map(str::to_owned));
             faults.names()
         };
         assert_eq!(names_after(FIT_AFTER, Some("none")).await, ["no-processes"]);

@@ -66,7 +66,7 @@ regency_telemetry::catalogue! {
     /// Launches received, those that never start included.
     LAUNCHES_TOTAL = "regency_agent_launches_total", Counter, Process;
     /// CPU time that containers of a role used, where control groups count it.
-    ROLE_CPU_SECONDS_TOTAL = "regency_agent_role_cpu_seconds_total", Counter, Process, [ROLE];
+    ROLE_CPU_SECONDS_TOTAL = "regency_agent_role_cpu_seconds_total", FractionalCounter, Process, [ROLE];
     /// Memory that running containers of a role use, where control groups count it.
     ROLE_MEMORY_BYTES = "regency_agent_role_memory_bytes", Gauge, Process, [ROLE];
     /// Status updates created, by state.

@@ -65,7 +65,9 @@ mod tests {
         let pid = std::process::id();
         let process = ProcessRef {
             pid,
-            start_ticks: crate::os::process::start_ticks(pid).expect("this process lives"),
+            start_ticks: crate::os::process::start_ticks(pid)
+                .unwrap()
+                .expect("this process lives"),
             boot: BootId(1),
         };
         let now = ClockReading::read();

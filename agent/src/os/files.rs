@@ -206,6 +206,16 @@ pub(crate) fn is_lack_of_resources(error: &io::Error) -> bool {
     )
 }
 
+/// Whether an error is of the machine, and so says nothing about the file or the task.
+pub(crate) fn is_of_machine(error: &io::Error) -> bool {
+    is_disk_failure(error) || is_lack_of_resources(error)
+}
+
+/// The I/O errors among the causes of an error.
+pub(crate) fn io_causes(error: &anyhow::Error) -> impl Iterator<Item = &io::Error> {
+    error.chain().filter_map(|it| it.downcast_ref())
+}
+
 /// Makes the entry of `path` in its directory durable.
 ///
 /// # Errors

@@ -96,7 +96,11 @@ impl Enrollment {
 
     /// Joins if there is no certificate, and tries once to replace one that is untrusted or expired.
     async fn obtain_certificate_if_needed(&self) -> anyhow::Result<()> {
-        if !self.key_files.cert.exists() {
+        let cert = &self.key_files.cert;
+        if !cert
+            .try_exists()
+            .with_context(|| format!("cannot read {}", cert.display()))?
+        {
             return self.join_when_reachable().await;
         }
         if let Some(reason) = self.renewal_reason()?

@@ -85,7 +85,7 @@ fn has_container_ended(confinement: &Confinement) -> bool {
 fn has_command_ended(shim_folder: &Path) -> bool {
     match command_file::read(shim_folder) {
         // Another start time means that the pid was reused.
-        Some((pid, start)) => start_ticks(pid) != Some(start),
+        Some((pid, start)) => start_ticks(pid).is_ok_and(|it| it != Some(start)),
         // The command has not started yet, or the container was removed with its folder.
         None => !shim_folder.exists(),
     }
@@ -107,7 +107,7 @@ mod tests {
     fn a_container_has_ended_when_its_command_or_control_group_is_gone() {
         let folder = tempfile::tempdir().unwrap();
         let pid = std::process::id();
-        let start = start_ticks(pid).unwrap();
+        let start = start_ticks(pid).unwrap().unwrap();
         for (recorded_start, group, has_ended) in [
             (start, ".", false),
             (start + 1, ".", true),

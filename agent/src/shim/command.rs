@@ -94,11 +94,7 @@ impl StartError {
     pub(super) fn setup_failure(&self) -> Option<Limitation> {
         let why = match self {
             Self::NotEntered(why) => why.clone(),
-            Self::Io(error)
-                if files::is_lack_of_resources(error) || files::is_disk_failure(error) =>
-            {
-                error.to_string()
-            }
+            Self::Io(error) if files::is_of_machine(error) => error.to_string(),
             Self::Io(_) => return None,
         };
         let message = format!("Failed to set up the container: {why}");

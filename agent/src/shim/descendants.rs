@@ -1,8 +1,10 @@
 //! Finding, signalling and reaping the descendants of the shim, the process that starts and supervises a task's command.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -12,6 +14,8 @@ use rustix::process::{WaitOptions, WaitStatus, wait};
 
 use crate::os::cgroup::kill_group;
 use crate::os::process;
+
+const SCAN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Reaps the children that have exited. Returns the exit of `command` if it is among them.
 ///
@@ -88,14 +92,26 @@ pub(super) fn has_children() -> bool {
     }
 }
 
-/// The pids of all descendants of this process.
-fn descendant_pids() -> Vec<i32> {
+/// The children of each process.
+fn children_by_parent() -> io::Result<BTreeMap<i32, Vec<i32>>> {
     let mut children: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-    for pid in process::all_pids() {
-        if let Some(stat) = process::stat(pid) {
+    for pid in process::all_pids()? {
+        if let Some(stat) = process::stat(pid)? {
             children.entry(stat.parent).or_default().push(pid);
         }
     }
+    Ok(children)
+}
+
+/// The pids of all descendants of this process. Waits for as long as `/proc` cannot be read, since a process that got
+/// no signal would be waited for in vain.
+fn descendant_pids() -> Vec<i32> {
+    let mut children = loop {
+        match children_by_parent() {
+            Ok(children) => break children,
+            Err(_) => std::thread::sleep(SCAN_RETRY_INTERVAL),
+        }
+    };
     let mut descendants = Vec::new();
     let mut pending = vec![Pid::this().as_raw()];
     while let Some(pid) = pending.pop() {

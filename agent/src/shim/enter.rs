@@ -187,7 +187,7 @@ pub(super) fn open_namespace(shim_folder: &Path, kind: &str) -> anyhow::Result<F
     let path: PathBuf = format!("/proc/{pid}/ns/{kind}").into();
     let namespace = File::open(path)?;
     // Checked after opening, to rule out a reused pid.
-    anyhow::ensure!(start_ticks(pid) == Some(start), "it has ended");
+    anyhow::ensure!(start_ticks(pid)? == Some(start), "it has ended");
     Ok(namespace)
 }
 

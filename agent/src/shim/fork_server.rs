@@ -51,7 +51,7 @@ fn become_shim(title: &ProcessTitle, request: ForkRequest) -> anyhow::Result<()>
     dup2_stdout(&request.log)?;
     dup2_stderr(&request.log)?;
     let pid = std::process::id();
-    let start = start_ticks(pid).context("/proc does not show this process")?;
+    let start = start_ticks(pid)?.context("/proc does not show this process")?;
     Ok(fork_request::write_reply(
         File::from(request.socket),
         pid,

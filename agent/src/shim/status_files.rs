@@ -23,9 +23,9 @@ use crate::os::process::start_ticks;
 pub(super) fn write_command_pid(folder: &Path, command: Pid) {
     let pid = command.as_raw().unsigned_abs();
     // A process that already exited cannot be signalled; a start time of 0 marks that.
-    let start = start_ticks(pid).unwrap_or(0);
+    let write = |start: Option<u64>| command_file::write(folder, pid, start.unwrap_or(0));
     // A full disk must not fail the command, which can still be killed without this file.
-    if let Err(error) = command_file::write(folder, pid, start) {
+    if let Err(error) = start_ticks(pid).and_then(write) {
         log_line(&format!("only SIGKILL reaches the command: {error}"));
     }
 }

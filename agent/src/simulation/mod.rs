@@ -37,7 +37,7 @@ use crate::store::work_dir::WorkDirectory;
 pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result<()> {
     let directory = WorkDirectory::open(&flags.work_dir)?;
     let listen_address = SocketAddr::new(flags.ip, flags.port);
-    let stored = directory.host_fact_files();
+    let stored = directory.host_fact_files()?;
     let description = AgentDescription::new(&flags, listen_address, directory.root(), &stored)?;
     let RecoveredLog {
         log,

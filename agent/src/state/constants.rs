@@ -10,7 +10,7 @@ use regency_wire::v1;
 
 use super::discovery::DiscoveryStatus;
 use super::faults::Faults;
-use super::steps::Steps;
+use super::steps::StepsInProgress;
 use crate::security::Security;
 
 /// The identity, address, abilities and limits of this run of the agent.
@@ -24,7 +24,7 @@ pub(crate) struct AgentConstants {
     pub(crate) support: ContainerSupport,
     /// The current faults.
     pub(crate) faults: Arc<Faults>,
-    pub(crate) steps: Arc<Steps>,
+    pub(crate) steps: Arc<StepsInProgress>,
     pub(crate) discovery: Arc<DiscoveryStatus>,
     /// The source of security notices; `None` in simulations.
     pub(crate) security: Option<Security>,

@@ -15,7 +15,7 @@ use regency_wire::v1;
 
 use super::hostname;
 use crate::flags::AgentFlags;
-use crate::os::files;
+use crate::os::{cgroup, files};
 use crate::store::work_dir::HostFactFiles;
 
 /// Kept back from the machine's memory, in megabytes, when it has at least twice that (Mesos).
@@ -231,10 +231,11 @@ pub(crate) fn memory_bytes() -> u64 {
     system.map_or(0, |system| system.total_memory())
 }
 
-/// Detects the host's resources, in the format of `--resources`.
+/// Detects the host's resources within the limits of the agent's own cgroups, in the format of `--resources`.
 fn detect_resources(work_dir: &Path) -> String {
     let cpus = std::thread::available_parallelism().map_or(CPUS_FALLBACK, |n| n.get() as u64);
-    let mem = match memory_bytes() / BYTES_PER_MB {
+    let memory_bytes = memory_bytes().min(cgroup::own_memory_limit().unwrap_or(u64::MAX));
+    let mem = match memory_bytes / BYTES_PER_MB {
         0 => MEM_FALLBACK_MB,
         total => offered(total, MEM_RESERVE_MB),
     };

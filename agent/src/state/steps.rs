@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 /// The kind of the notice, which is the name of its runbook.
 const NOTICE_KIND: &str = "agent-step-overdue";
+const OVERDUE_AFTER: Duration = Duration::from_secs(30);
 /// Steps of one kind that go on without a permit. Each may hold one of tokio's 512 blocking threads.
 const WITHOUT_PERMIT_MAX: usize = 128;
 
@@ -25,6 +26,8 @@ pub(crate) enum StepKind {
     Kill,
     /// Reading how a command ended.
     Read,
+    /// One probe of a check with this timeout, or the preparation of its probes.
+    Probe(Duration),
 }
 
 impl StepKind {
@@ -34,12 +37,14 @@ impl StepKind {
             Self::Fetch => "fetch",
             Self::Kill => "kill",
             Self::Read => "read",
+            Self::Probe(_) => "probe",
         }
     }
 
     fn overdue_after(self) -> Duration {
         match self {
-            Self::Prepare | Self::Kill | Self::Read => Duration::from_secs(30),
+            Self::Prepare | Self::Kill | Self::Read => OVERDUE_AFTER,
+            Self::Probe(timeout) => timeout.saturating_add(OVERDUE_AFTER),
             Self::Fetch => Duration::from_secs(15 * 60),
         }
     }
@@ -54,16 +59,16 @@ struct StepInProgress {
 
 /// All steps in progress, the oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Steps(Mutex<BTreeMap<u64, StepInProgress>>);
+pub(crate) struct StepsInProgress(Mutex<BTreeMap<u64, StepInProgress>>);
 
 /// Ends a step when it is dropped.
 #[derive(Debug)]
 pub(crate) struct StepGuard {
-    steps: Arc<Steps>,
+    steps: Arc<StepsInProgress>,
     number: u64,
 }
 
-impl Steps {
+impl StepsInProgress {
     /// `subject` is a task or a container.
     pub(crate) fn begin(self: &Arc<Self>, kind: StepKind, subject: impl Display) -> StepGuard {
         let mut steps = self.lock();
@@ -169,7 +174,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_step_is_reported_from_its_limit_until_its_end() {
-        let steps = Arc::new(Steps::default());
+        let steps = Arc::new(StepsInProgress::default());
         let _fetch = steps.begin(StepKind::Fetch, "large");
         let kill = steps.begin(StepKind::Kill, "dump");
         assert_eq!(steps.notice(), None);

@@ -116,14 +116,21 @@ impl WorkDirectory {
         self.root.join("meta/agent/token-key")
     }
 
-    pub(crate) fn host_fact_files(&self) -> HostFactFiles {
+    pub(crate) fn host_fact_files(&self) -> Result<HostFactFiles, DirectoryError> {
         let agent = self.root.join("meta/agent");
-        HostFactFiles {
+        let has_log = self
+            .checkpoint_log()
+            .try_exists()
+            .map_err(|source| DirectoryError::Io {
+                path: self.root.clone(),
+                source,
+            })?;
+        Ok(HostFactFiles {
             resources: agent.join("resources"),
             hostname: agent.join("hostname"),
             isolation: agent.join("isolation"),
-            is_new_work_dir: !self.checkpoint_log().exists(),
-        }
+            is_new_work_dir: !has_log,
+        })
     }
 
     pub(crate) fn paths(&self) -> Paths {

@@ -156,6 +156,30 @@ fn archive(path: &str, content: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
+async fn a_server_that_closes_an_idle_connection_fails_no_download() {
+    let (master, _agent) = pair();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let uris = ["a", "b", "c"].map(|name| uri(format!("http://{address}/{name}")));
+    let generation = master.launch_info(task("t", "cat a b c", uris.into()));
+    let serving = async {
+        loop {
+            let (mut socket, _) = listener.accept().await.expect("a connection");
+            let mut request = [0; 4096];
+            assert!(socket.read(&mut request).await.expect("a request") > 0);
+            let response = b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nx";
+            socket.write_all(response).await.expect("the client waits");
+            // It closes just as a second request arrives, unless the client has closed.
+            let _ = socket.read(&mut request).await;
+        }
+    };
+    tokio::select! {
+        _ = master.wait_for("t", generation, "TASK_FINISHED") => {}
+        () = serving => {}
+    }
+}
+
+#[tokio::test]
 async fn files_are_there_before_the_command_runs() {
     let (master, agent) = pair();
     let site = FileServer::start(&[

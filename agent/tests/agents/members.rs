@@ -383,3 +383,40 @@ async fn members_run_in_docker() {
     }
     interrupt_preparations(docker, &flags).await;
 }
+
+#[tokio::test]
+async fn a_sick_agent_drops_a_task_only_if_none_of_its_members_has_run() {
+    let fixture = Fixture::launch(task("true", &[member("one", false, &script("one"))]), &[]);
+    fixture.wait_for_log("+one").await;
+    let break_path = |path: PathBuf| {
+        // A link to itself gives ELOOP.
+        let link = fixture.agent.folder.path().join("link");
+        std::os::unix::fs::symlink(&path, &link).expect("a writable disk");
+        std::fs::rename(link, path).expect("a writable disk");
+    };
+    break_path(fixture.agent.work_dir().join("meta/agent/self-test"));
+    let mut second = task("true", &[member("one", false, "true")]);
+    second["task_id"]["value"] = json!("second");
+    second["command"]["uris"] = json!([{"value": "/nowhere"}]);
+    let second = fixture
+        .master
+        .launch_info(serde_json::from_value(second).expect("a task"));
+    fixture
+        .master
+        .wait_for("second", second, "TASK_DROPPED")
+        .await;
+    // The folder for the shim of the main command.
+    let sandbox = fixture
+        .agent
+        .sandbox(TASK)
+        .canonicalize()
+        .expect("a sandbox");
+    let container = sandbox.file_name().expect("the container's id");
+    break_path(fixture.agent.work_dir().join("meta/tasks").join(container));
+    fixture.release("one");
+    let status = fixture.wait_for("TASK_FAILED").await;
+    assert_eq!(
+        status.reason(),
+        v1::task_status::Reason::ContainerLaunchFailed
+    );
+}

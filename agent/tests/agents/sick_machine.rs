@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use regency_agent_core::SANDBOX_REMOVED_MESSAGE;
+use regency_agent_core::OUTPUT_OF_REMOVED_SANDBOX;
 use regency_testkit::wait::until_true;
 use serde_json::json;
 
@@ -99,9 +99,13 @@ async fn a_removed_sandbox_is_no_empty_output() {
     let sandbox = task.agent.sandbox("t").canonicalize().expect("it is there");
     std::fs::remove_dir_all(sandbox).expect("it is there");
     task.let_end().await;
+    let updates = task
+        .master
+        .wait_for("t", task.generation, "TASK_FINISHED")
+        .await;
     assert_eq!(
-        task.message_of("TASK_FAILED").await,
-        SANDBOX_REMOVED_MESSAGE
+        updates.last().expect("an update").data(),
+        OUTPUT_OF_REMOVED_SANDBOX
     );
 }
 

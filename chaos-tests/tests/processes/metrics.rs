@@ -125,8 +125,7 @@ async fn assert_all_emitted(catalogue: &Catalogue, addresses: &[String]) {
     }
     for (name, kind) in scraped.iter().flat_map(|one| &one.types) {
         let (_, listed) = catalogue.find(name).expect("each has a series");
-        let is_right = *kind == listed.kind || (kind == "summary" && listed.kind == "histogram");
-        assert!(is_right, "{name} is a {kind}");
+        assert_eq!(*kind, listed.kind, "the type of {name}");
     }
 }
 

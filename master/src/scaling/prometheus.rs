@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use regency_services::autoscaler::{QueryError, QueryLoad, query_result};
+use regency_tls::foreign::{self, ServerRefusal};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, StatusCode, Url};
 
@@ -55,6 +56,7 @@ impl Prometheus {
             );
         }
         let client = Client::builder()
+            .use_preconfigured_tls(foreign::client_config())
             .timeout(TIMEOUT)
             .no_proxy()
             .build()
@@ -93,6 +95,9 @@ impl Prometheus {
             request = request.headers(parse_headers(&text).context(flag)?);
         }
         let no_response = |error: reqwest::Error| {
+            if let Some(refusal) = ServerRefusal::find(&error) {
+                return anyhow!("Prometheus is not trusted: {refusal}");
+            }
             anyhow!(
                 "Prometheus does not answer: {}",
                 anyhow!(error.without_url()).root_cause()

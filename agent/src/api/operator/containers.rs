@@ -16,7 +16,6 @@ use super::context::OperatorContext;
 use super::launch::{LaunchCall, launch};
 use super::lookup;
 use super::permission::{self, Operation};
-use super::process_usage::ProcessTree;
 use super::reply::v1_response;
 use crate::api::admission::guard::Client;
 use crate::api::error::HttpError;
@@ -33,7 +32,9 @@ impl From<ContainerError> for HttpError {
             ContainerError::NoSignal(_) => Self::bad_request(error),
             ContainerError::Full => Self::unavailable(error),
             // Mesos answers these with 500 too, which clients interpret as the end of the container.
-            ContainerError::NoStreams | ContainerError::NotRemoved(_) => Self::internal(error),
+            ContainerError::NoStreams
+            | ContainerError::NotRemoved(_)
+            | ContainerError::NotSignalled(_) => Self::internal(error),
         }
     }
 }
@@ -225,7 +226,7 @@ pub(super) async fn list(
 ) -> Result<Vec<ContainerStats>, HttpError> {
     let call = call.unwrap_or_default();
     let view = operator.view().await?;
-    let processes = operator.run_blocking(ProcessTree::read).await?;
+    let processes = operator.read_processes().await?;
     let now = operator.now().as_secs_f64();
     let mut containers =
         container_stats::framework_containers(&view, &operator.paths, &processes, now);

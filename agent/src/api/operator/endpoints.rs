@@ -60,11 +60,10 @@ pub(super) async fn metrics(State(operator): State<Arc<OperatorContext>>) -> imp
         .iter()
         .map(|(role, usage)| ([role.as_str()], usage.memory_bytes as f64));
     gauges.write(metrics::ROLE_MEMORY_BYTES, memory);
-    for (role, usage) in &roles {
-        let total =
-            ::metrics::counter!(metrics::ROLE_CPU_SECONDS_TOTAL, metrics::ROLE => role.clone());
-        total.absolute(usage.cpu_seconds as u64);
-    }
+    let seconds = roles
+        .iter()
+        .map(|(role, usage)| ([role.as_str()], usage.cpu_seconds));
+    gauges.write(metrics::ROLE_CPU_SECONDS_TOTAL, seconds);
     let text = operator.metrics.render() + &gauges.into_text();
     ([(header::CONTENT_TYPE, content_type)], text)
 }
@@ -200,6 +199,16 @@ pub(super) async fn containerizer_debug(
 }
 
 impl OperatorContext {
+    pub(super) async fn read_processes(&self) -> Result<ProcessTree, HttpError> {
+        let processes = self.run_blocking(ProcessTree::read).await?;
+        processes.map_err(|error| {
+            HttpError::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("cannot read /proc: {error}"),
+            )
+        })
+    }
+
     /// Mesos' metric keys.
     pub(super) async fn mesos_metrics(
         &self,
@@ -220,7 +229,7 @@ impl OperatorContext {
         caller: &Caller,
     ) -> Result<Vec<container_stats::ContainerStats>, HttpError> {
         let view = self.view().await?;
-        let processes = self.run_blocking(ProcessTree::read).await?;
+        let processes = self.read_processes().await?;
         let now = self.now().as_secs_f64();
         let mut containers =
             container_stats::framework_containers(&view, &self.paths, &processes, now);

@@ -6,7 +6,7 @@ use regency_agent_core::ProcessRef;
 use regency_resources::Resources;
 use regency_wire::v1::ResourceStatistics;
 
-use crate::os::process::all_pids;
+use crate::os::process::{all_pids, read_process_file};
 
 const BYTES_PER_MB: i64 = 1024 * 1024;
 
@@ -56,13 +56,14 @@ impl Usage {
 
 impl ProcessTree {
     /// Reads all processes. This takes milliseconds on a busy host, so it must not run in the event loop.
-    pub(super) fn read() -> Self {
-        let processes = all_pids().into_iter().filter_map(|pid| {
+    pub(super) fn read() -> std::io::Result<Self> {
+        let mut processes = Vec::new();
+        for pid in all_pids()? {
             // The name of a process need not be UTF-8.
-            let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-            parse(pid, &String::from_utf8_lossy(&stat))
-        });
-        Self::new(processes)
+            let stat = read_process_file(pid, "stat")?;
+            processes.extend(stat.and_then(|it| parse(pid, &String::from_utf8_lossy(&it))));
+        }
+        Ok(Self::new(processes))
     }
 
     fn new(processes: impl IntoIterator<Item = Process>) -> Self {
@@ -226,8 +227,11 @@ mod tests {
     #[test]
     fn this_process_uses_memory() {
         let me = std::process::id();
-        let start = crate::os::process::start_ticks(me).expect("it lives");
+        let start = crate::os::process::start_ticks(me)
+            .unwrap()
+            .expect("it lives");
         let usage = ProcessTree::read()
+            .unwrap()
             .usage(root(me, start))
             .expect("it lives");
         assert!(usage.rss_bytes > 1 << 16 && usage.processes > 0);

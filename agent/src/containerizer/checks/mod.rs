@@ -6,11 +6,12 @@
 //!
 //! * `plan`: probes and their schedule, parsed from a `TaskInfo`.
 //! * `probe`: one attempt. `route`: HTTP and TCP connections to the task. `docker_network`: the same into a container's
-//!   network.
+//!   network. `http`: one request.
 //! * `combined_health`: one health status from several checks.
 
 mod combined_health;
 mod docker_network;
+mod http;
 mod plan;
 mod probe;
 mod route;
@@ -37,6 +38,7 @@ use crate::os::files;
 use crate::shim::docker::spec::DockerSpec;
 use crate::shim::protocol::spec::CommandSpec;
 use crate::state::faults::Fault;
+use crate::state::steps::StepKind;
 use crate::store::work_dir::container_name;
 
 use combined_health::{CombinedHealth, HealthReport};
@@ -44,14 +46,18 @@ use docker_network::ContainerNetwork;
 pub(crate) use plan::CheckPlans;
 use plan::{CheckPlan, Probe};
 use probe::ProbeResult;
-use route::{HttpClients, ProbeRoute};
+use route::ProbeRoute;
+
+/// The pause before a check is prepared again, after an error of the machine.
+const PREPARATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All checks of this agent.
 #[derive(Debug)]
 pub(crate) struct Checks {
     context: Arc<LaunchContext>,
     events: mpsc::Sender<TaskEvent>,
-    clients: HttpClients,
+    /// The agent's host name.
+    hostname: String,
     /// Dropping a set ends its checks, and kills what they run.
     loops_by_launch: BTreeMap<LaunchId, JoinSet<()>>,
 }
@@ -86,19 +92,17 @@ impl CheckKind {
 }
 
 impl Checks {
-    /// # Errors
-    /// When the HTTP clients cannot be built, as when TLS cannot be initialized.
     pub(crate) fn new(
         context: Arc<LaunchContext>,
         hostname: String,
         events: mpsc::Sender<TaskEvent>,
-    ) -> reqwest::Result<Self> {
-        Ok(Self {
+    ) -> Self {
+        Self {
             context,
             events,
-            clients: HttpClients::new(hostname)?,
+            hostname,
             loops_by_launch: BTreeMap::new(),
-        })
+        }
     }
 
     /// Checks a task that has run for `age`, until [`Self::end`]. Does nothing if its checks already run.
@@ -148,14 +152,12 @@ impl Checks {
         for (plan, kind) in checks {
             let context = Arc::clone(&self.context);
             let events = self.events.clone();
-            let clients = self.clients.clone();
+            let hostname = self.hostname.clone();
             let target = target.clone();
             set.spawn(async move {
                 tokio::time::sleep(plan.delay.saturating_sub(age)).await;
-                let check = PreparedCheck::prepare(context, clients, target, plan, kind).await;
-                if let Some(check) = check {
-                    check.run(&events).await;
-                }
+                let check = PreparedCheck::prepare(context, hostname, target, plan, kind).await;
+                check.run(&events).await;
             });
         }
         self.loops_by_launch.insert(id, set);
@@ -185,29 +187,22 @@ struct PreparedCheck {
 }
 
 impl PreparedCheck {
-    /// Returns `None` if there is no route to the container.
     async fn prepare(
         context: Arc<LaunchContext>,
-        clients: HttpClients,
+        hostname: String,
         target: CheckedTask,
         plan: CheckPlan,
         kind: CheckKind,
-    ) -> Option<Self> {
+    ) -> Self {
         let id = target.launch.id.clone();
         let container: ContainerId = target.launch.container;
-        let health = Arc::clone(&target.health);
-        let explains_failures = target.explains_failures;
         let mark = process_mark(kind, container);
+        let _step = context.steps.begin(StepKind::Probe(plan.timeout), &id);
         let command_spec = match &plan.probe {
             Probe::Command(command) => {
-                match build_command_spec(&context, target, command, &mark).await {
-                    Ok(spec) => Some(spec),
-                    Err(error) => {
-                        tracing::warn!(launch = %id, error = format!("{error:#}"), "cannot run check");
-                        // Every probe then ends in an error, which a health check reports as a failure.
-                        None
-                    }
-                }
+                let build = || build_command_spec(&context, target.clone(), command, &mark);
+                // Without it every probe ends in an error, which a health check reports as a failure.
+                despite_machine_errors(&id, build).await
             }
             Probe::Http(_) | Probe::Tcp(_) => None,
         };
@@ -215,17 +210,10 @@ impl PreparedCheck {
             Some(_) => docker::read_spec(&ShimFolder::for_task(&context, container)).await,
             None => None,
         };
-        let network = ContainerNetwork::for_container(&context, container).await;
-        let route = match ProbeRoute::new(clients, network, &plan) {
-            Ok(route) => route,
-            Err(error) => {
-                let error = format!("{error:#}");
-                tracing::warn!(launch = %id, error, "cannot check a container");
-                return None;
-            }
-        };
-        Some(Self {
-            route,
+        let find_network = || ContainerNetwork::for_container(&context, container);
+        let network = despite_machine_errors(&id, find_network).await.flatten();
+        Self {
+            route: ProbeRoute::new(hostname, network, plan.is_external),
             command_spec,
             docker_spec,
             mark,
@@ -233,10 +221,10 @@ impl PreparedCheck {
             container,
             plan,
             kind,
-            health,
-            explains_failures,
+            health: target.health,
+            explains_failures: target.explains_failures,
             context,
-        })
+        }
     }
 
     /// Probes and reports periodically, until the future is dropped or the receiver of `events` is gone.
@@ -254,6 +242,10 @@ impl PreparedCheck {
     /// Returns the input for the state machine; `None` if there is nothing to report.
     async fn probe_once(&self) -> Option<Input> {
         let id = &self.id;
+        let _step = self
+            .context
+            .steps
+            .begin(StepKind::Probe(self.plan.timeout), id);
         let probing = probe::probe(
             &self.plan.probe,
             &self.route,
@@ -298,17 +290,33 @@ impl PreparedCheck {
 
     /// Whether a probe could not begin, and the agent's own test fails too. The task may be what lacks resources.
     async fn is_agent_at_fault(&self, error: &anyhow::Error) -> bool {
-        let lacks_resources = error
-            .chain()
-            .filter_map(|it| it.downcast_ref::<std::io::Error>())
-            .any(files::is_lack_of_resources);
+        let lacks_resources = files::io_causes(error).any(files::is_lack_of_resources);
         let is_command = matches!(self.plan.probe, Probe::Command(_));
         if !is_command && !lacks_resources {
             return false;
         }
         self.context.self_test.run_now().await;
-        let faults = &self.context.faults;
-        faults.has(Fault::NoDescriptors) || faults.has(Fault::NoProcesses)
+        [Fault::NoDescriptors, Fault::NoProcesses, Fault::DiskFailing]
+            .into_iter()
+            .any(|fault| self.context.faults.has(fault))
+    }
+}
+
+/// Repeats a part of a check's preparation while the machine is at fault. Returns `None` after any other error.
+async fn despite_machine_errors<T, F: Future<Output = anyhow::Result<T>>>(
+    id: &LaunchId,
+    prepare: impl Fn() -> F,
+) -> Option<T> {
+    loop {
+        let error = match prepare().await {
+            Ok(result) => return Some(result),
+            Err(error) => error,
+        };
+        tracing::warn!(launch = %id, error = format!("{error:#}"), "cannot run check");
+        if !files::io_causes(&error).any(files::is_of_machine) {
+            return None;
+        }
+        tokio::time::sleep(PREPARATION_RETRY_INTERVAL).await;
     }
 }
 

@@ -1,85 +1,41 @@
 //! HTTP and TCP connections from the agent to the server that a check probes.
 //!
 //! An *external* check behaves like a client on another machine: it sends the agent's host name as `Host`, and falls
-//! back from loopback to the address that others use. It follows no redirects. A *relay* carries HTTP requests into the
-//! network of a Docker container.
+//! back from loopback to the address that others use. It follows no redirects.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 
 use anyhow::Context as _;
-use reqwest::header::HOST;
-use reqwest::redirect::Policy;
-use reqwest::{Client, Url};
+use reqwest::Url;
 use tokio::net::TcpStream;
 
-use super::docker_network::{ContainerNetwork, HttpRelay};
-use super::plan::{CheckPlan, Probe};
+use super::docker_network::ContainerNetwork;
+use super::http;
 
-/// The HTTP clients that all checks share.
-#[derive(Debug, Clone)]
-pub(super) struct HttpClients {
-    following_redirects: Client,
-    external: Client,
-    /// The agent's host name.
-    hostname: String,
-}
-
-impl HttpClients {
-    pub(super) fn new(hostname: String) -> reqwest::Result<Self> {
-        let direct_client = |is_external| http_client(None, is_external);
-        Ok(Self {
-            following_redirects: direct_client(false)?,
-            external: direct_client(true)?,
-            hostname,
-        })
-    }
-}
-
-/// Checks go to this host and only test that a server responds, so certificates are not verified and no proxy is used.
-/// With `socket`, all requests go through it.
-pub(super) fn http_client(socket: Option<&Path>, is_external: bool) -> reqwest::Result<Client> {
-    let client = Client::builder()
-        .no_proxy()
-        .redirect(if is_external {
-            Policy::none()
-        } else {
-            Policy::default()
-        })
-        .danger_accept_invalid_certs(true)
-        .pool_max_idle_per_host(0);
-    match socket {
-        Some(path) => client.unix_socket(path).build(),
-        None => client.build(),
-    }
-}
+const REDIRECTS_MAX: usize = 10;
 
 /// A check tries loopback in the network of its task. An external one then tries the address that others use: that of
 /// the container if it has a network, or else the agent's host name.
 #[derive(Debug)]
 pub(super) struct ProbeRoute {
-    clients: HttpClients,
+    /// The agent's host name.
+    hostname: String,
     network: Option<ContainerNetwork>,
-    relay: Option<HttpRelay>,
     is_external: bool,
 }
 
 impl ProbeRoute {
     pub(super) fn new(
-        clients: HttpClients,
+        hostname: String,
         network: Option<ContainerNetwork>,
-        plan: &CheckPlan,
-    ) -> anyhow::Result<Self> {
-        let relay = match (&plan.probe, &network) {
-            (Probe::Http(url), Some(network)) => Some(network.http_relay(url, plan.is_external)?),
-            _ => None,
-        };
-        Ok(Self {
-            clients,
+        is_external: bool,
+    ) -> Self {
+        Self {
+            hostname,
             network,
-            relay,
-            is_external: plan.is_external,
-        })
+            is_external,
+        }
     }
 
     /// Returns the host to try when loopback fails. Only an external check has one.
@@ -89,7 +45,7 @@ impl ProbeRoute {
         }
         match &self.network {
             Some(network) => Some(network.address?.to_string()),
-            None => Some(self.clients.hostname.clone()),
+            None => Some(self.hostname.clone()),
         }
     }
 
@@ -111,11 +67,10 @@ impl ProbeRoute {
     }
 
     /// Sends a GET request to `url`, which is on loopback, and returns the HTTP status. If there is no answer, an
-    /// external check repeats the request at its fallback host. The body is not read; dropping the answer closes the
-    /// connection.
+    /// external check repeats the request at its fallback host. The body is not read.
     pub(super) async fn get(&self, url: &str) -> anyhow::Result<u16> {
         let url = Url::parse(url)?;
-        let error = match self.http_status(self.loopback_client(), &url).await {
+        let error = match self.http_status(self.network.as_ref(), &url).await {
             Ok(status) => return Ok(status),
             Err(error) => error,
         };
@@ -124,35 +79,53 @@ impl ProbeRoute {
         };
         let mut fallback_url = url.clone();
         fallback_url.set_host(Some(&url_host(&host)))?;
-        let fallback_result = self.http_status(self.direct_client(), &fallback_url).await;
+        let fallback_result = self.http_status(None, &fallback_url).await;
         fallback_result.with_context(|| format!("no answer of {url}, nor of {fallback_url}"))
     }
 
-    async fn http_status(&self, client: &Client, url: &Url) -> reqwest::Result<u16> {
-        let mut request = client.get(url.clone());
-        if self.is_external {
-            let host = url_host(&self.clients.hostname);
-            let port = url.port_or_known_default().unwrap_or_default();
-            request = request.header(HOST, format!("{host}:{port}"));
+    /// In a container's `network`, each request goes to the address of the first: names mean something else there.
+    async fn http_status(
+        &self,
+        network: Option<&ContainerNetwork>,
+        first: &Url,
+    ) -> anyhow::Result<u16> {
+        let mut url = first.clone();
+        for _ in 0..=REDIRECTS_MAX {
+            let stream = match network {
+                Some(network) => {
+                    let (ip, port) = host_and_port(first)?;
+                    network.connect(SocketAddr::new(ip.parse()?, port)).await?
+                }
+                None => TcpStream::connect(host_and_port(&url)?).await?,
+            };
+            let head = http::get(stream, &url, &self.host_header(&url)).await?;
+            let is_followed = !self.is_external && matches!(head.status, 301..=303 | 307 | 308);
+            let location = head.location.filter(|_| is_followed);
+            match location.and_then(|it| url.join(&it).ok()) {
+                Some(next) => url = next,
+                None => return Ok(head.status),
+            }
         }
-        Ok(request.send().await?.status().as_u16())
+        anyhow::bail!("too many redirects")
     }
 
-    /// A container's loopback can be reached only through the relay.
-    fn loopback_client(&self) -> &Client {
-        match &self.relay {
-            Some(relay) => &relay.client,
-            None => self.direct_client(),
-        }
-    }
-
-    fn direct_client(&self) -> &Client {
-        if self.is_external {
-            &self.clients.external
+    fn host_header(&self, url: &Url) -> String {
+        let (host, port) = if self.is_external {
+            (url_host(&self.hostname), url.port_or_known_default())
         } else {
-            &self.clients.following_redirects
+            (url.host_str().unwrap_or_default().to_owned(), url.port())
+        };
+        match port {
+            Some(port) => format!("{host}:{port}"),
+            None => host,
         }
     }
+}
+
+fn host_and_port(url: &Url) -> io::Result<(&str, u16)> {
+    let host = url.host_str().map(|it| it.trim_matches(['[', ']']));
+    host.zip(url.port_or_known_default())
+        .ok_or_else(|| io::Error::other(format!("{url} has no address")))
 }
 
 /// Formats a host for a URL, in which an IPv6 address needs brackets.

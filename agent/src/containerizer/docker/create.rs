@@ -185,9 +185,10 @@ pub(crate) fn write_spec(folder: &ShimFolder, spec: &DockerSpec) -> Result<(), S
         .map_err(SetupError::file("write in", path))
 }
 
-/// The container that the shim in `folder` was to start.
+/// The container that the shim in `folder` was to start. Waits while the folder cannot be read.
 pub(crate) async fn read_spec(folder: &ShimFolder) -> Option<DockerSpec> {
-    read_spec_in(folder.path()).await
+    let text = folder.observe(|it| it.read(CONTAINER_FILE)).await;
+    serde_json::from_str(&text?).ok()
 }
 
 pub(super) async fn read_spec_in(folder: &Path) -> Option<DockerSpec> {
@@ -197,8 +198,8 @@ pub(super) async fn read_spec_in(folder: &Path) -> Option<DockerSpec> {
 
 /// Returns the `docker inspect` output recorded when the container of the shim in `folder` started running.
 pub(crate) async fn read_inspect_output(folder: &ShimFolder) -> Option<Vec<u8>> {
-    let output = tokio::fs::read(folder.path().join(INSPECTED_FILE)).await;
-    output.ok().filter(|output| !output.is_empty())
+    let output = folder.observe(|it| it.read(INSPECTED_FILE)).await;
+    output.filter(|it| !it.is_empty()).map(String::into_bytes)
 }
 
 /// Extracts the id from the client's output: the last line, which warnings may precede.

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use cap_std::fs::{Dir, Permissions, PermissionsExt};
+use regency_tls::foreign::{self, ServerRefusal};
 use regency_wire::v1::command_info::Uri;
 
 use crate::containerizer::launcher::ShimProgram;
@@ -91,6 +92,9 @@ impl Fetcher {
             )
         })?;
         let http = reqwest::Client::builder()
+            .use_preconfigured_tls(foreign::client_config())
+            // The server may close an idle connection just as it is used again.
+            .pool_max_idle_per_host(0)
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(settings.stall_timeout)
             .build()
@@ -337,6 +341,9 @@ fn result_label(outcome: &anyhow::Result<()>) -> &'static str {
 
 /// An error of a download without the address, which the message names already.
 fn download_error(error: reqwest::Error) -> anyhow::Error {
+    if let Some(refusal) = ServerRefusal::find(&error) {
+        return refusal.clone().into();
+    }
     let is_timeout = error.is_timeout();
     let error = anyhow::Error::from(error.without_url());
     if is_timeout {

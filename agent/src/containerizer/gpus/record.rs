@@ -43,7 +43,7 @@ pub(super) fn restore(
             continue;
         }
         ensure!(
-            claim.count == 0 || paths.shim(process).join(FILE_NAME).exists(),
+            claim.count == 0 || paths.shim(process).join(FILE_NAME).try_exists()?,
             "{} has gpus and was started without --nvidia-gpu-devices, so its devices are unknown; start the agent without \
              the flag, and add it when that has ended",
             claim.id

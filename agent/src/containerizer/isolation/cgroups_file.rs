@@ -40,9 +40,15 @@ pub(super) fn write(folder: &Path, groups: &Cgroup) -> anyhow::Result<()> {
 /// Reads the cgroups of a container; `None` if it was started without any.
 pub(super) fn read(folder: &Path) -> Option<Cgroup> {
     let path = folder.join(GROUPS_FILE);
-    let json = files::read_if_exists(&path).ok().flatten()?;
-    match serde_json::from_str::<CgroupsFile>(&json) {
-        Ok(kept) => Some(kept.groups),
+    let read = || {
+        let json = files::read_if_exists(&path)?;
+        anyhow::Ok(
+            json.map(|it| serde_json::from_str::<CgroupsFile>(&it))
+                .transpose()?,
+        )
+    };
+    match read() {
+        Ok(kept) => Some(kept?.groups),
         Err(error) => {
             tracing::warn!(file = %path.display(), %error, "cannot read control groups of container; ignoring them");
             None

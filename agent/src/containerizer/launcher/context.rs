@@ -21,7 +21,7 @@ use crate::flags::AllowedCapabilities;
 use crate::security::tokens::TokenKey;
 use crate::shim::protocol::spec::OutputLimits;
 use crate::state::faults::Faults;
-use crate::state::steps::Steps;
+use crate::state::steps::StepsInProgress;
 use crate::store::work_dir::Paths;
 
 /// Built when the agent starts, and unchanged until it ends.
@@ -32,7 +32,7 @@ pub(crate) struct LaunchContext {
     pub(crate) work_dir_id: String,
     pub(crate) faults: Arc<Faults>,
     pub(crate) self_test: SelfTest,
-    pub(crate) steps: Arc<Steps>,
+    pub(crate) steps: Arc<StepsInProgress>,
     pub(crate) unwritten_files: Arc<UnwrittenFiles>,
     pub(crate) discovery: DiscoveryClient,
     /// The executable of shims, the processes that supervise commands.

@@ -3,9 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use nix::libc::{EAGAIN, EMFILE, ENFILE, ENOMEM};
+
 use super::command::SpecError;
 use crate::containerizer::volumes::VolumeSetupError;
 use crate::os::files;
+use crate::state::faults::Fault;
 
 /// A failure to create the sandbox, the volumes or the shim of a container.
 #[derive(Debug, thiserror::Error)]
@@ -46,16 +49,33 @@ impl SetupError {
         }
     }
 
-    /// Whether the disk had no space or inodes left, so that a retry may succeed.
-    pub(crate) fn is_disk_full(&self) -> bool {
+    /// The error of the agent's own files and processes. Those of volumes may be of the task's share.
+    fn own_io_error(&self) -> Option<&io::Error> {
         match self {
             Self::File { source, .. }
             | Self::Socket(source)
             | Self::Spawn { source, .. }
             | Self::Send(source)
-            | Self::Io(source) => files::is_disk_full(source),
+            | Self::Io(source) => Some(source),
+            Self::Volume(_) | Self::Spec(_) | Self::Isolation(_) | Self::Encode(_) => None,
+        }
+    }
+
+    /// Whether the disk had no space or inodes left, so that a retry may succeed.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        match self {
             Self::Volume(error) => error.is_disk_full(),
-            Self::Spec(_) | Self::Isolation(_) | Self::Encode(_) => false,
+            _ => self.own_io_error().is_some_and(files::is_disk_full),
+        }
+    }
+
+    /// The fault of the agent that it shows, if no task can have caused it.
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        let error = self.own_io_error()?;
+        match (self, error.raw_os_error()?) {
+            (_, EMFILE | ENFILE) => Some(Fault::NoDescriptors),
+            (Self::Spawn { .. }, EAGAIN | ENOMEM) => Some(Fault::NoProcesses),
+            _ => files::is_disk_failure(error).then_some(Fault::DiskFailing),
         }
     }
 }

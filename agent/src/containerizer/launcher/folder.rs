@@ -24,7 +24,7 @@ use crate::shim::protocol::constants::{
 };
 use crate::shim::protocol::termination::Termination;
 use crate::shim::protocol::{confinement_file, exit_file, limit_file};
-use crate::state::steps::{StepKind, Steps};
+use crate::state::steps::{StepKind, StepsInProgress};
 
 /// Pause after an observation that failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub(crate) struct ShimFolder {
     path: PathBuf,
     markers: EnvMarkers,
     unwritten_files: Arc<UnwrittenFiles>,
-    steps: Arc<Steps>,
+    steps: Arc<StepsInProgress>,
 }
 
 impl ShimFolder {
@@ -151,9 +151,9 @@ impl ShimFolder {
             .unwrap_or(true)
     }
 
-    /// Whether the shim is that of a Docker container.
+    /// Whether the shim is that of a Docker container. In doubt it is, so that nothing meant for it runs on the host.
     pub(crate) fn is_docker(&self) -> bool {
-        self.path.join(CONTAINER_FILE).exists()
+        self.path.join(CONTAINER_FILE).try_exists().unwrap_or(true)
     }
 
     /// Reads how the command ended, after its shim is gone. If the shim was killed before its command, kills the
@@ -163,7 +163,7 @@ impl ShimFolder {
         let exit = match self.recorded_exit()? {
             Some(exit) => exit,
             None => {
-                strays::kill_marked(&self.markers);
+                strays::kill_marked(&self.markers)?;
                 // A shim of 0.4.0 or earlier creates `started` and leaves `waiting`.
                 if self.has(WAITING_FILE)? && !self.has(STARTED_FILE)? {
                     Exit::NotStarted

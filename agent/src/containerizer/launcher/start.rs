@@ -181,8 +181,8 @@ fn spawn(
         .stderr(log)
         .spawn();
     let process = spawn_result.and_then(|child| {
-        let id = child.id().and_then(|pid| Some((pid, start_ticks(pid)?)));
-        let (pid, start) = id.ok_or_else(ended_at_once)?;
+        let pid = child.id().ok_or_else(ended_at_once)?;
+        let start = start_ticks(pid)?.ok_or_else(ended_at_once)?;
         ShimProcess::open(context, pid, start, Some(child))
     });
     let process = process.map_err(|source| SetupError::Spawn {

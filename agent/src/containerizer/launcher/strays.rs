@@ -7,6 +7,7 @@
 //! The *markers* are environment variables that name a process's container and its agent's work directory, address and
 //! *epoch*: the id of the agent's checkpoints. A *shim* is the process that supervises one command.
 
+use std::io;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
@@ -15,7 +16,7 @@ use regency_types::AgentEpoch;
 
 use super::context::LaunchContext;
 use super::markers::{ADDRESS, EPOCH, EnvMarkers, WORK_DIR_ID};
-use crate::os::process::{all_pids, stat};
+use crate::os::process::{all_pids, read_process_file, stat};
 use crate::shim::protocol::constants::{DESTROY_SIGNAL, SHIM_MARK};
 
 /// How long killed processes may take to exit.
@@ -27,17 +28,22 @@ const CHILDREN_FIRST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between scans of `/proc`.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A killed process did not exit. It hangs in the kernel, and none of its code runs again.
+/// The reason why marked processes may be left.
 #[derive(Debug, thiserror::Error)]
-#[error("{n_left} processes do not end although they were killed (one is {pid})")]
-struct StraysError {
-    n_left: usize,
-    pid: i32,
+enum StraysError {
+    /// They hang in the kernel, and none of their code runs again.
+    #[error("{n_left} processes do not end although they were killed (one is {pid})")]
+    Stuck { n_left: usize, pid: i32 },
+    #[error("cannot read /proc: {0}")]
+    Scan(#[from] io::Error),
 }
 
 /// Kills all processes that another epoch left on this work directory or address, waits for their exit, and returns
 /// their number.
-pub(crate) fn kill_other_epochs(context: &LaunchContext) -> usize {
+///
+/// # Errors
+/// If they cannot be looked for.
+pub(crate) fn kill_other_epochs(context: &LaunchContext) -> io::Result<usize> {
     let address = context.address.to_string();
     let result = kill_all(|pid, environment| {
         // Each network namespace has its own loopback addresses (network_namespaces(7)), which another agent may use.
@@ -49,10 +55,14 @@ pub(crate) fn kill_other_epochs(context: &LaunchContext) -> usize {
         environment.is_from_other_epoch(context.epoch, &context.work_dir_id, &address)
             && !belongs_to_other_agent()
     });
-    result.unwrap_or_else(|error| {
-        tracing::error!(%error, "cannot end the tasks of an earlier agent");
-        error.n_left
-    })
+    match result {
+        Ok(n_killed) => Ok(n_killed),
+        Err(StraysError::Scan(error)) => Err(error),
+        Err(error @ StraysError::Stuck { n_left, .. }) => {
+            tracing::error!(%error, "cannot end the tasks of an earlier agent");
+            Ok(n_left)
+        }
+    }
 }
 
 fn is_in_other_network(pid: i32) -> bool {
@@ -68,13 +78,15 @@ fn is_in_other_network(pid: i32) -> bool {
 pub(crate) fn kill_children_first(name: &str, value: &str) {
     let is_marked = |process: &Environment| process.get(name) == Some(value);
     let begun = Instant::now();
-    while begun.elapsed() < CHILDREN_FIRST_TIMEOUT {
-        let mut pids = all_pids();
-        pids.retain(|pid| Environment::read(*pid).is_some_and(|it| is_marked(&it)));
+    // After an error, all are killed together.
+    while begun.elapsed() < CHILDREN_FIRST_TIMEOUT
+        && let Ok(targets) = find_targets(&|_, process| is_marked(process))
+    {
+        let pids: Vec<i32> = targets.iter().map(|it| it.pid).collect();
         if pids.is_empty() {
             return;
         }
-        let parents = pids.iter().filter_map(|pid| Some(stat(*pid)?.parent));
+        let parents = pids.iter().filter_map(|pid| Some(stat(*pid).ok()??.parent));
         let parents: Vec<i32> = parents.collect();
         for pid in pids.into_iter().filter(|pid| !parents.contains(pid)) {
             // It may have exited already.
@@ -88,22 +100,30 @@ pub(crate) fn kill_children_first(name: &str, value: &str) {
 }
 
 /// Kills the processes of a container whose shim is gone, and waits for their exit.
-pub(crate) fn kill_marked(markers: &EnvMarkers) {
+///
+/// # Errors
+/// If they cannot be looked for.
+pub(crate) fn kill_marked(markers: &EnvMarkers) -> io::Result<()> {
     let (name, value) = markers.unique_marker();
-    if let Err(error) = kill_all(|_, process| process.get(name) == Some(value)) {
-        let kind = markers.kind();
-        tracing::error!(container_id = value, %error, "cannot kill leftover {kind} processes");
+    match kill_all(|_, process| process.get(name) == Some(value)) {
+        Ok(_) => {}
+        Err(StraysError::Scan(error)) => return Err(error),
+        Err(error @ StraysError::Stuck { .. }) => {
+            let kind = markers.kind();
+            tracing::error!(container_id = value, %error, "cannot kill leftover {kind} processes");
+        }
     }
+    Ok(())
 }
 
 /// Signals the matching processes until none is left. Returns how many the first scan found.
 fn kill_all(is_target: impl Fn(i32, &Environment) -> bool) -> Result<usize, StraysError> {
     let begun = Instant::now();
-    let mut targets = find_targets(&is_target);
+    let mut targets = find_targets(&is_target)?;
     let n_in_first_scan = targets.len();
     while let Some(first) = targets.first() {
         if begun.elapsed() > GONE_TIMEOUT {
-            return Err(StraysError {
+            return Err(StraysError::Stuck {
                 n_left: targets.len(),
                 pid: first.pid,
             });
@@ -120,7 +140,7 @@ fn kill_all(is_target: impl Fn(i32, &Environment) -> bool) -> Result<usize, Stra
             let _ = kill(Pid::from_raw(pid), signal);
         }
         std::thread::sleep(POLL_INTERVAL);
-        targets = find_targets(&is_target);
+        targets = find_targets(&is_target)?;
     }
     Ok(n_in_first_scan)
 }
@@ -131,23 +151,26 @@ struct Target {
     is_shim: bool,
 }
 
-fn find_targets(is_target: &impl Fn(i32, &Environment) -> bool) -> Vec<Target> {
-    let targets = all_pids().into_iter().filter_map(|pid| {
-        let environment = Environment::read(pid)?;
+fn find_targets(is_target: &impl Fn(i32, &Environment) -> bool) -> io::Result<Vec<Target>> {
+    let processes = Environment::read_all()?.into_iter();
+    let targets = processes.filter_map(|(pid, environment)| {
         let is_shim = environment.get(SHIM_MARK).is_some();
         is_target(pid, &environment).then_some(Target { pid, is_shim })
     });
-    targets.collect()
+    Ok(targets.collect())
 }
 
 /// The environment a process was started with.
 pub(crate) struct Environment(Vec<u8>);
 
 impl Environment {
-    /// Reads the environment of a process; `None` if the process is gone, is inaccessible, or has no environment.
-    pub(crate) fn read(pid: i32) -> Option<Self> {
-        let bytes = std::fs::read(format!("/proc/{pid}/environ")).ok()?;
-        (!bytes.is_empty()).then_some(Self(bytes))
+    /// Reads the environments of all processes that are accessible, with their pids.
+    pub(crate) fn read_all() -> io::Result<Vec<(i32, Self)>> {
+        let mut all = Vec::new();
+        for pid in all_pids()? {
+            all.extend(read_process_file(pid, "environ")?.map(|bytes| (pid, Self(bytes))));
+        }
+        Ok(all)
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&str> {

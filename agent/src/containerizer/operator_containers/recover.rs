@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::Arc;
 
+use regency_agent_core::Exit;
 use regency_resources::Resources;
 use regency_wire::v1;
 
@@ -104,8 +105,11 @@ impl Containers {
 
 /// Kills the remaining processes of a container, and waits for their exit before it reads how the container ended.
 fn kill_and_collect_termination(folder: &ShimFolder) -> io::Result<Termination> {
-    strays::kill_marked(folder.markers());
-    Ok(folder.read_end()?.termination)
+    strays::kill_marked(folder.markers())?;
+    let end = folder.read_end().inspect_err(|error| {
+        tracing::warn!(folder = %folder.path().display(), %error, "cannot read how a container ended");
+    });
+    Ok(end.map_or(Exit::Lost.into(), |it| it.termination))
 }
 
 fn parse_resources(json: &str) -> Option<Resources> {

@@ -52,6 +52,8 @@ pub(crate) enum ContainerError {
     NoSignal(i32),
     #[error("the container could not be removed: {0}")]
     NotRemoved(String),
+    #[error("the container could not be signalled: {0}")]
+    NotSignalled(String),
 }
 
 /// A running container in a listing.
@@ -231,8 +233,11 @@ impl Containers {
             entry.destroy();
             return Ok(());
         }
-        let process = command_file::read(entry.folder.path())
-            .and_then(|(pid, start)| PidFd::open_same(pid, start).ok().flatten());
+        let process = match command_file::read(entry.folder.path()) {
+            Some((pid, start)) => PidFd::open_same(pid, start)
+                .map_err(|error| ContainerError::NotSignalled(error.to_string()))?,
+            None => None,
+        };
         match process.map(|process| process.signal(os_signal)) {
             Some(Ok(())) => Ok(()),
             // The process has just exited.

@@ -8,11 +8,10 @@ use regency_agent_core::{Exit, Input, LaunchId};
 use tokio::sync::mpsc;
 
 use super::event::TaskEvent;
+use crate::containerizer::docker;
 use crate::containerizer::launcher::ShimFolder;
 use crate::shim::docker::follow::{ContainerEvent, ContainerWatcher, StartCall, StopRequest};
 use crate::shim::docker::output::ContainerOutput;
-use crate::shim::docker::spec::DockerSpec;
-use crate::shim::protocol::constants::CONTAINER_FILE;
 use crate::shim::protocol::termination::Termination;
 
 /// Follows a container, and returns how it ended.
@@ -22,8 +21,7 @@ pub(super) async fn follow(
     folder: &ShimFolder,
     stops: mpsc::Receiver<StopRequest>,
 ) -> Termination {
-    let text = folder.observe(|it| it.read(CONTAINER_FILE)).await;
-    let Some(spec) = text.and_then(|it| serde_json::from_str::<DockerSpec>(&it).ok()) else {
+    let Some(spec) = docker::read_spec(folder).await else {
         return Exit::Lost.into();
     };
     tracing::warn!(

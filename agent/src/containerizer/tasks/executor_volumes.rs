@@ -66,7 +66,7 @@ fn link_into_sandbox(
     let owner = owner_for(context, user, &framework)?;
     let path = context.paths.sandbox(agent_id, id, executor.container);
     // The executor may not be prepared yet; its sandbox is then created here, without volumes.
-    if !path.exists() {
+    if !path.try_exists()? {
         let empty = SandboxPlan {
             link: sandbox::latest_link(&path),
             path: path.clone(),

@@ -59,7 +59,7 @@ fn reset_folder(context: &LaunchContext, container: ContainerId) -> io::Result<b
         return Ok(false);
     }
     // The earlier shim could still write its exit file.
-    strays::kill_marked(folder.markers());
+    strays::kill_marked(folder.markers())?;
     context
         .isolation
         .release_container(&container_name(container));

@@ -209,7 +209,7 @@ impl Tasks {
                     TaskEvent::Prepared(id, prepared_shim, process)
                 }
                 Err(error) => {
-                    context.self_test.run_now().await;
+                    context.self_test.run_after(&error).await;
                     TaskEvent::Input(Input::LaunchFailed(id, format!("{error:#}")))
                 }
             };

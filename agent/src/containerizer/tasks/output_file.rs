@@ -13,7 +13,7 @@ use std::path::Path;
 use bytes::Bytes;
 use nix::libc::{O_NOFOLLOW, O_NONBLOCK, O_PATH};
 use prost::Message as _;
-use regency_agent_core::{Launch, SANDBOX_REMOVED_MESSAGE};
+use regency_agent_core::{Launch, OUTPUT_OF_REMOVED_SANDBOX};
 use regency_types::AgentId;
 use regency_wire::abilities::has_image;
 use regency_wire::v1;
@@ -41,16 +41,13 @@ pub(crate) enum OutputFileError {
         "$REGENCY_OUTPUT cannot be read: {cause}; write a regular file of at most {limit} bytes"
     )]
     Unreadable { cause: io::Error, limit: u64 },
-    #[error("{SANDBOX_REMOVED_MESSAGE}")]
-    SandboxRemoved,
 }
 
 impl OutputFileError {
     /// Whether the machine has failed, so that nothing is known about the file.
     pub(crate) fn is_of_machine(&self) -> bool {
         // A lease on the file is no failure of the machine, and may last.
-        matches!(self, Self::Unreadable { cause, .. } if cause.kind() != io::ErrorKind::WouldBlock
-            && (files::is_disk_failure(cause) || files::is_lack_of_resources(cause)))
+        matches!(self, Self::Unreadable { cause, .. } if cause.kind() != io::ErrorKind::WouldBlock && files::is_of_machine(cause))
     }
 }
 
@@ -117,12 +114,12 @@ pub(super) fn read(
 
 fn read_in(sandbox: &Path, is_image: bool, limit: u64) -> Result<Bytes, OutputFileError> {
     let unreadable = |cause| OutputFileError::Unreadable { cause, limit };
-    let Some(file) = open(sandbox, is_image).map_err(unreadable)? else {
-        return if sandbox.try_exists().map_err(unreadable)? {
-            Ok(Bytes::new())
-        } else {
-            Err(OutputFileError::SandboxRemoved)
-        };
+    let file = match open(sandbox, is_image) {
+        Ok(Some(file)) => file,
+        Ok(None) if sandbox.try_exists().map_err(unreadable)? => return Ok(Bytes::new()),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(unreadable(error)),
+        // It may also go while the file is opened.
+        Ok(None) | Err(_) => return Ok(Bytes::from_static(OUTPUT_OF_REMOVED_SANDBOX)),
     };
     let mut content = Vec::new();
     (&file)

@@ -212,7 +212,7 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn a_process_is_itself_only_with_its_start_and_its_boot() {
         let me = std::process::id();
-        let start = start_ticks(me).expect("this process lives");
+        let start = start_ticks(me).unwrap().expect("this process lives");
         let started = [(STARTED_FILE, "")];
         assert_eq!(
             found(process(me, start, 2), &started).await,

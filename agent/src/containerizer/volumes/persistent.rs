@@ -171,7 +171,9 @@ impl PersistentData {
                 data.display()
             )));
         }
-        let is_new = !data.exists();
+        let is_new = !data
+            .try_exists()
+            .map_err(io_error("find the volume", data))?;
         if let DataLocation::Directory { root, .. } = &self.location
             && let Some(parent) = data.parent()
             && let Some(name) = data.file_name()
@@ -238,7 +240,10 @@ pub(crate) fn destroy(
     let name = uuid::Uuid::from_u128(trash_uuid).hyphenated().to_string();
     match DataLocation::for_encoded(work_dir, volume)? {
         DataLocation::Directory { root, data } => {
-            if !data.exists() {
+            if !data
+                .try_exists()
+                .map_err(io_error("find the volume", &data))?
+            {
                 return Ok(None);
             }
             let trash = trash_directory(&root);

@@ -342,7 +342,8 @@ impl VolumePlan {
     /// Whether the source exists and is left as it is, because it was fetched or holds data of an earlier task. The
     /// sources of a built-in executor are always set up, as directories that its tasks can share.
     fn keeps_existing_source(&self, volume: &Volume, sandbox: &Path) -> bool {
-        !self.is_for_built_in_executor && volume.source.path(sandbox).is_some_and(|it| it.exists())
+        let may_exist = |path: std::path::PathBuf| path.try_exists().unwrap_or(true);
+        !self.is_for_built_in_executor && volume.source.path(sandbox).is_some_and(may_exist)
     }
 
     fn make_source(

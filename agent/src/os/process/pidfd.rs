@@ -65,7 +65,8 @@ impl PidFd {
     pub(crate) fn open_same(pid: u32, start: u64) -> io::Result<Option<Self>> {
         // Opened before the comparison, so that the pid cannot be reused in between.
         let process = Self::open(pid)?;
-        Ok(process.filter(|_| start_ticks(pid) == Some(start)))
+        let is_same = process.is_some() && start_ticks(pid)? == Some(start);
+        Ok(process.filter(|_| is_same))
     }
 
     /// Sends a signal.

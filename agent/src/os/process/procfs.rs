@@ -1,6 +1,10 @@
 //! Process data from `/proc`: parent, start time, the list of pids, and the boot id.
 
+use std::io;
+
 use regency_types::BootId;
+
+use crate::os::files;
 
 /// The fields of `/proc/<pid>/stat` that the agent uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,17 +17,32 @@ pub(crate) struct Stat {
     pub(crate) start_ticks: u64,
 }
 
+/// Reads a file of a process; `None` if the process is gone, or closed to this one.
+///
+/// # Errors
+/// If descriptors or memory are lacking, so that nothing is known about the process.
+pub(crate) fn read_process_file(pid: i32, name: &str) -> io::Result<Option<Vec<u8>>> {
+    match std::fs::read(format!("/proc/{pid}/{name}")) {
+        Err(error) if files::is_lack_of_resources(&error) => Err(error),
+        content => Ok(content.ok()),
+    }
+}
+
 /// `None` when there is no such process.
-pub(crate) fn stat(pid: i32) -> Option<Stat> {
+pub(crate) fn stat(pid: i32) -> io::Result<Option<Stat>> {
     // A process may name itself with any bytes.
-    let bytes = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-    parse(&String::from_utf8_lossy(&bytes))
+    let bytes = read_process_file(pid, "stat")?;
+    Ok(bytes.and_then(|it| parse(&String::from_utf8_lossy(&it))))
 }
 
 /// Returns the start time of the live process `pid`; `None` when it does not exist or has exited.
-pub(crate) fn start_ticks(pid: u32) -> Option<u64> {
-    let stat = stat(i32::try_from(pid).ok()?)?;
-    (!stat.is_zombie).then_some(stat.start_ticks)
+pub(crate) fn start_ticks(pid: u32) -> io::Result<Option<u64>> {
+    let Ok(pid) = i32::try_from(pid) else {
+        return Ok(None);
+    };
+    Ok(stat(pid)?
+        .filter(|it| !it.is_zombie)
+        .map(|it| it.start_ticks))
 }
 
 fn parse(text: &str) -> Option<Stat> {
@@ -42,22 +61,22 @@ fn parse(text: &str) -> Option<Stat> {
 }
 
 /// Every process there is now.
-pub(crate) fn all_pids() -> Vec<i32> {
-    let Ok(entries) = std::fs::read_dir("/proc") else {
-        return Vec::new();
-    };
-    entries
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .collect()
+pub(crate) fn all_pids() -> io::Result<Vec<i32>> {
+    let mut pids = Vec::new();
+    for entry in std::fs::read_dir("/proc")? {
+        let name = entry?.file_name();
+        pids.extend(name.to_str().and_then(|it| it.parse::<i32>().ok()));
+    }
+    Ok(pids)
 }
 
 /// Returns the id of the current boot.
 ///
 /// # Errors
 /// When the kernel does not provide it.
-pub(crate) fn boot_id() -> std::io::Result<BootId> {
+pub(crate) fn boot_id() -> io::Result<BootId> {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    text.trim().parse().map_err(std::io::Error::other)
+    text.trim().parse().map_err(io::Error::other)
 }
 
 #[cfg(test)]
@@ -80,9 +99,11 @@ mod tests {
     #[test]
     fn this_process_lives_and_its_start_does_not_change() {
         let me = std::process::id();
-        let start = start_ticks(me).expect("this process lives");
-        assert_eq!(start_ticks(me), Some(start));
-        let own = all_pids().contains(&i32::try_from(me).expect("a small number"));
+        let start = start_ticks(me).unwrap().expect("this process lives");
+        assert_eq!(start_ticks(me).unwrap(), Some(start));
+        let own = all_pids()
+            .unwrap()
+            .contains(&i32::try_from(me).expect("a small number"));
         assert!(own);
         assert_eq!(boot_id().expect("a boot id"), boot_id().expect("a boot id"));
     }

@@ -1,8 +1,7 @@
 //! The exit status of a task's process, and the messages that Mesos uses for it.
 
-/// The message of a task that fails although its command did its work, which must therefore not be repeated.
-pub const SANDBOX_REMOVED_MESSAGE: &str =
-    "Command succeeded, but its sandbox was removed, and $REGENCY_OUTPUT with it";
+/// Stands for the content of `$REGENCY_OUTPUT` if the sandbox was removed. Masters of 0.4.0 read it as a comment.
+pub const OUTPUT_OF_REMOVED_SANDBOX: &[u8] = b"# unknown, since the sandbox was removed\n";
 
 /// The end of a task's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -47,7 +47,7 @@ pub use durable::{DurableState, Record, Task, TaskPhase};
 pub use executor::{
     Executor, ExecutorEvent, ExecutorPhase, ExecutorUpdate, InstanceId, Subscription,
 };
-pub use exit::{Exit, SANDBOX_REMOVED_MESSAGE};
+pub use exit::{Exit, OUTPUT_OF_REMOVED_SANDBOX};
 pub use launch::{ContainerId, Launch, LaunchId};
 pub use limitation::{Limitation, LimitationKind};
 pub use machine::{

@@ -1,6 +1,7 @@
 //! Outputs: the lines `KEY=VALUE` that a task writes to the file `$REGENCY_OUTPUT`, and that become variables of the runs
 //! that depend on it. The agent sends the file with the task's last update, so they are committed with its success.
 
+use regency_agent_core::OUTPUT_OF_REMOVED_SANDBOX;
 use regency_workload::template::Labels;
 
 use crate::Catalog;
@@ -10,6 +11,9 @@ use crate::spec::{GangTooLarge, JobSpec, check_gang_bytes};
 use crate::task_info::{GANG_VARIABLES, LOCAL_GANG_VARIABLES};
 use crate::workflow::in_dependency_order;
 
+/// The message of an attempt that fails although its command did its work, which must therefore not be repeated.
+pub(crate) const SANDBOX_REMOVED_MESSAGE: &str =
+    "Command succeeded, but its sandbox was removed, and $REGENCY_OUTPUT with it";
 const BYTE_ORDER_MARK: char = '\u{feff}';
 /// A run gets at most the full outputs of so many others.
 const INHERITED_RUNS_MAX: usize = 8;
@@ -65,6 +69,8 @@ const RESERVED_NAMES: [&str; 32] = [
 pub(crate) enum OutputError {
     #[error("$REGENCY_OUTPUT {0}")]
     Syntax(#[from] SyntaxError),
+    #[error("{SANDBOX_REMOVED_MESSAGE}")]
+    SandboxRemoved,
     #[error(
         "$REGENCY_OUTPUT sets {name}, which has another value from another index; put $REGENCY_INDEX into the name"
     )]
@@ -99,9 +105,13 @@ pub(crate) enum SyntaxError {
 /// Adds the file of an attempt that succeeded to its run, whole or not at all. If no other run depends on this one, the
 /// file is only checked.
 pub(crate) fn record(run: &mut Run, file: &[u8]) -> Result<(), OutputError> {
+    let is_unknown = file == OUTPUT_OF_REMOVED_SANDBOX;
+    if is_unknown && run.has_children {
+        return Err(OutputError::SandboxRemoved);
+    }
     let mut outputs = parse(file)?;
     if outputs.is_empty() || !run.has_children {
-        run.has_lost_outputs |= !outputs.is_empty();
+        run.has_lost_outputs |= is_unknown || !outputs.is_empty();
         return Ok(());
     }
     // The outputs that other indexes of the run have written are merged in, and must agree.

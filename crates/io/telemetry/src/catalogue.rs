@@ -23,6 +23,8 @@ pub enum Scope {
 pub enum Kind {
     /// Only rises, from zero at the start of the process.
     Counter,
+    /// A counter with fractions, which the recorder lacks. It is written at each scrape, by [`crate::Gauges`].
+    FractionalCounter,
     /// A current value, absent until it is measured.
     Gauge,
     /// A gauge that begins at 0, such as a number of connections.
@@ -155,6 +157,7 @@ impl Metric {
                     gauge!(self.name, labels).increment(0.0);
                 }
             }
+            Kind::FractionalCounter => {}
             Kind::Histogram => describe_histogram!(self.name, self.help),
             Kind::Counter => {
                 describe_counter!(self.name, self.help);
@@ -200,7 +203,7 @@ pub fn table(metrics: &[Metric]) -> String {
             .to_owned();
     for metric in sorted {
         let kind = match metric.kind {
-            Kind::Counter => "counter",
+            Kind::Counter | Kind::FractionalCounter => "counter",
             Kind::Gauge | Kind::FromZero => "gauge",
             Kind::Histogram => "histogram",
         };

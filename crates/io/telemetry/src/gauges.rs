@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-use crate::catalogue::Metric;
+use crate::catalogue::{Kind, Metric};
 
 /// Text in Prometheus' format, to follow that of the recorder.
 #[derive(Debug, Clone)]
@@ -34,11 +34,15 @@ impl Gauges {
     ) {
         let metric = self.metrics.iter().find(|metric| metric.name == name);
         let metric = metric.expect("names and their table are written together");
+        let kind = match metric.kind {
+            Kind::FractionalCounter => "counter",
+            _ => "gauge",
+        };
         let mut has_header = false;
         for (values, value) in series {
             if !has_header {
                 let _ = writeln!(self.text, "# HELP {name} {}", metric.help);
-                let _ = writeln!(self.text, "# TYPE {name} gauge");
+                let _ = writeln!(self.text, "# TYPE {name} {kind}");
                 has_header = true;
             }
             self.text.push_str(name);

@@ -9,7 +9,7 @@ use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, Promet
 use crate::process;
 
 /// Interval at which histogram samples are aggregated, so that they do not accumulate between scrapes, and at which
-/// memory and CPU time are measured.
+/// memory is measured.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Upper bounds of the buckets of all histograms with names that end in `_seconds`.
@@ -34,6 +34,11 @@ const BYTES_BUCKETS: [f64; 9] = [
     268_435_456.0,
 ];
 
+/// Upper bounds of the buckets of all other histograms, which count things. Without buckets they would be summaries.
+const COUNT_BUCKETS: [f64; 11] = [
+    1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 1_024.0, 4_096.0,
+];
+
 /// A failure to install the metrics recorder.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot set up the metrics recorder")]
@@ -47,7 +52,7 @@ impl Metrics {
     /// The body of an answer to `GET /metrics`: Prometheus' text format, version 0.0.4.
     #[must_use]
     pub fn render(&self) -> String {
-        self.0.render()
+        self.0.render() + &process::cpu_seconds_text()
     }
 }
 
@@ -89,6 +94,7 @@ pub fn install_metrics() -> Result<Metrics, MetricsError> {
 fn builder() -> Result<PrometheusBuilder, BuildError> {
     PrometheusBuilder::new()
         .with_recommended_naming(true)
+        .set_buckets(&COUNT_BUCKETS)?
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS_BUCKETS)?
         .set_buckets_for_metric(Matcher::Suffix("_bytes".to_owned()), &BYTES_BUCKETS)
 }

@@ -1,7 +1,10 @@
 //! Standard Prometheus process metrics (memory, CPU time, start time), and the count of dropped log lines.
 
 use metrics::{counter, gauge};
+use rustix::time::{ClockId, clock_gettime};
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
+
+use crate::gauges::Gauges;
 
 crate::catalogue! {
     /// The metrics of this module.
@@ -12,7 +15,7 @@ crate::catalogue! {
     /// When the process started, in seconds since 1970.
     START_TIME_SECONDS = "process_start_time_seconds", Gauge, Process;
     /// CPU time that the process used.
-    CPU_SECONDS = "process_cpu_seconds_total", Counter, Process;
+    CPU_SECONDS = "process_cpu_seconds_total", FractionalCounter, Process;
     /// Log lines that were dropped because standard error was not read.
     LOG_LINES_DROPPED = "regency_log_lines_dropped_total", Counter, Process;
 }
@@ -28,13 +31,23 @@ pub(crate) fn measure() {
     system.refresh_processes_specifics(
         ProcessesToUpdate::Some(&[own]),
         remove_dead_processes,
-        ProcessRefreshKind::nothing().with_memory().with_cpu(),
+        ProcessRefreshKind::nothing().with_memory(),
     );
     if let Some(process) = system.process(own) {
         gauge!(RESIDENT_MEMORY_BYTES).set(process.memory() as f64);
         gauge!(START_TIME_SECONDS).set(process.start_time() as f64);
-        counter!(CPU_SECONDS).absolute(process.accumulated_cpu_time() / 1000);
     }
+}
+
+/// The CPU time of the process, in the format of `/metrics`.
+pub(crate) fn cpu_seconds_text() -> String {
+    let mut text = Gauges::new(METRICS);
+    let used = clock_gettime(ClockId::ProcessCPUTime);
+    text.write(
+        CPU_SECONDS,
+        [([], used.tv_sec as f64 + used.tv_nsec as f64 / 1e9)],
+    );
+    text.into_text()
 }
 
 #[cfg(test)]
@@ -53,6 +66,6 @@ mod tests {
         };
         assert!(value(RESIDENT_MEMORY_BYTES) > 100_000.0);
         assert!(value(START_TIME_SECONDS) > 1_600_000_000.0);
-        assert!(value(CPU_SECONDS) >= 0.0);
+        assert!(value(CPU_SECONDS).fract() > 0.0);
     }
 }

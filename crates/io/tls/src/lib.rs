@@ -12,6 +12,7 @@ mod connect;
 mod error;
 mod files;
 mod flags;
+pub mod foreign;
 mod handle;
 mod identity;
 pub mod issue;

@@ -75,23 +75,46 @@ pub(super) fn on_prepared(
     cx.act(Action::Run(process.id.clone()));
 }
 
+/// With `is_of_agent`, the agent's own fault was the cause.
 pub(super) fn on_launch_failed(
     core: &mut Core,
     process: &TaskProcess,
     cause: String,
+    is_of_agent: bool,
     cx: &mut Cx<'_>,
 ) {
     if !process.is_being_prepared(core) {
         return;
     }
     core.preparing_by_task.remove(&process.task_id);
+    let update = update_for_no_start(
+        &core.durable.tasks[&process.task_id],
+        process,
+        cause,
+        is_of_agent,
+    );
+    decide_terminal_update(core, &process.task_id, update, cx);
+    start_or_stop_next(core, &process.task_id, cx);
+}
+
+/// The terminal update for a process that did not start. The task is dropped only if none of its others can have run.
+fn update_for_no_start(
+    task: &Task,
+    process: &TaskProcess,
+    cause: String,
+    is_of_agent: bool,
+) -> UpdateDraft {
+    let mut others = task.members().iter().filter(|it| it.id != process.id);
+    let state = if is_of_agent && others.all(|it| it.phase == MemberPhase::Pending) {
+        TaskState::Dropped
+    } else {
+        TaskState::Failed
+    };
     let message = match &process.kind {
         ProcessKind::Member { member, .. } => format!("{} could not start: {cause}", member.spec),
         ProcessKind::MainCommand => cause,
     };
-    let update = UpdateDraft::from_agent(TaskState::Failed, Reason::ContainerLaunchFailed, message);
-    decide_terminal_update(core, &process.task_id, update, cx);
-    start_or_stop_next(core, &process.task_id, cx);
+    UpdateDraft::from_agent(state, Reason::ContainerLaunchFailed, message)
 }
 
 /// Starts the next process once a sidecar runs. An init step, in contrast, must exit first.
@@ -154,6 +177,17 @@ fn terminal_update_for_exit(
     exit: Exit,
     limitation: Option<Limitation>,
 ) -> Option<UpdateDraft> {
+    let has_other_cause =
+        limitation.is_some() || task.limitation.is_some() || task.is_being_killed();
+    if exit == Exit::NotStarted && !has_other_cause {
+        let is_of_agent = true;
+        return Some(update_for_no_start(
+            task,
+            process,
+            exit.message(),
+            is_of_agent,
+        ));
+    }
     let ProcessKind::Member { member, .. } = &process.kind else {
         return Some(update_draft::for_main_command_exit(task, exit, limitation));
     };

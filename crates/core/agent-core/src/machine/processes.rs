@@ -52,7 +52,8 @@ pub(super) fn on_launch_failed(core: &mut Core, id: &LaunchId, message: String, 
         return executors::on_launch_failed(core, id, &message, cx);
     }
     if let Some(task_process) = TaskProcess::find(core, id) {
-        return members::on_launch_failed(core, &task_process, message, cx);
+        let is_of_agent = false;
+        return members::on_launch_failed(core, &task_process, message, is_of_agent, cx);
     }
     let task = core.durable.tasks.get(id);
     // A `HandedOver` task is left to its framework's executor. It fails to launch if it could not be sent there.
@@ -70,11 +71,14 @@ pub(super) fn on_agent_failed_launch(
     message: String,
     cx: &mut Cx<'_>,
 ) {
-    let is_only_process = core.durable.tasks.get(id).is_some_and(|task| {
-        task.phase == TaskPhase::Intended
-            && task.launch.executor.is_none()
-            && !task.has_init_steps_or_sidecars()
-    });
+    if let Some(task_process) = TaskProcess::find(core, id) {
+        let is_of_agent = true;
+        return members::on_launch_failed(core, &task_process, message, is_of_agent, cx);
+    }
+    let is_only_process =
+        core.durable.tasks.get(id).is_some_and(|task| {
+            task.phase == TaskPhase::Intended && task.launch.executor.is_none()
+        });
     if !is_only_process {
         return on_launch_failed(core, id, message, cx);
     }

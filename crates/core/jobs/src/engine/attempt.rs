@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use regency_agent_core::{Exit, SANDBOX_REMOVED_MESSAGE};
+use regency_agent_core::Exit;
 use regency_api::jobs::TIMED_OUT_STATUS;
 use regency_state::model::{AgentPhase, Task};
 use regency_types::{ClusterTime, DurationMs, TaskState, WallTime};
@@ -306,7 +306,7 @@ impl AttemptJudge<'_> {
 
     /// The delay before the retry of an attempt that has failed; `None` if the job allows none.
     pub(super) fn retry_delay(&self, ended: &EndedAttempt) -> Option<DurationMs> {
-        if ended.message == SANDBOX_REMOVED_MESSAGE {
+        if ended.message == outputs::SANDBOX_REMOVED_MESSAGE {
             return None;
         }
         let failures = ended.n_earlier_failures() + 1;

@@ -130,25 +130,23 @@ fn a_retry_repeats_all_indexes_of_a_run_that_follows_the_failure() {
 }
 
 #[test]
-fn a_command_whose_sandbox_was_removed_is_not_repeated_and_starts_no_step() {
-    for (message, running) in [
-        (regency_agent_core::SANDBOX_REMOVED_MESSAGE, &[][..]),
-        ("Executor terminated", &["source.0"]),
-    ] {
+fn a_removed_sandbox_fails_a_run_only_if_a_step_waits_and_never_repeats_it() {
+    for (children, state) in [(1, "failed"), (0, "succeeded")] {
         let mut source = job("source", json!({}));
         source["run"]["retries"] = json!({"count": 1});
-        let mut jobs = Jobs::new(&[source, child("load", &["source"])]);
+        let mut jobs = Jobs::new(&[source, child("load", &["source"])][..=children]);
         jobs.submit("source");
         jobs.settle();
         let status = TaskStatus {
-            message: Some(message.to_owned()),
+            data: Some(regency_agent_core::OUTPUT_OF_REMOVED_SANDBOX.into()),
             ..TaskStatus::default()
         };
         jobs.cluster
-            .report_status(&jobs.tasks()[0], TaskState::Failed, &status);
+            .report_status(&jobs.tasks()[0], TaskState::Finished, &status);
         jobs.settle();
         jobs.pass(10);
-        assert_eq!(jobs.running(), running, "{message}");
+        assert_eq!(jobs.running(), [""; 0]);
+        assert_eq!(jobs.states("source")[0].name(), state);
     }
 }
 
