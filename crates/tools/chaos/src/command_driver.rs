@@ -248,6 +248,9 @@ impl Driver for CommandDriver {
             | Nemesis::DeletedDataDir
             | Nemesis::BitFlip
             | Nemesis::AgentGone
+            | Nemesis::AgentDiskError
+            | Nemesis::AgentDiskStall
+            | Nemesis::AgentPidExhaustion
             | Nemesis::PartitionAgents
             | Nemesis::SnapshotRestore => unavailable("not supported with --cluster"),
             fault if fault.failpoint().is_some() => unavailable("the masters have no failpoints"),

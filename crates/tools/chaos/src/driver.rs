@@ -20,6 +20,7 @@ use crate::name_server::NameServer;
 use crate::namespaces::NetworkLink;
 use crate::scenario::Nemesis;
 use crate::shell::ShellCommand;
+use crate::sick_machine::SickMachine;
 
 /// Exit status of a Rust program whose main thread panicked.
 const PANICKED: i32 = 101;
@@ -307,6 +308,11 @@ pub trait Driver: Send {
     /// The disk of a member, if faults can be injected.
     fn disk(&self, member: Member) -> Option<&FaultyDisk> {
         let _ = member;
+        None
+    }
+
+    /// The machine of the sick agent, if there is one.
+    fn sick_machine(&self) -> Option<&SickMachine> {
         None
     }
 

@@ -46,6 +46,7 @@ pub mod samples;
 pub mod scenario;
 pub mod schedule;
 pub mod shell;
+pub mod sick_machine;
 pub mod stateful_history;
 pub mod stateful_ledger;
 pub mod status;

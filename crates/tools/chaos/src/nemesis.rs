@@ -94,11 +94,17 @@ pub enum Nemesis {
     SilentNameServers,
     /// A master has used up its file descriptors.
     DescriptorExhaustion,
+    /// Each access to the work directory of the sick agent fails with EIO.
+    AgentDiskError,
+    /// Syncs of that directory stall.
+    AgentDiskStall,
+    /// The sick agent and its tasks can start no process.
+    AgentPidExhaustion,
 }
 
 impl Nemesis {
     /// All kinds of fault.
-    pub const ALL: [Self; 44] = [
+    pub const ALL: [Self; 47] = [
         Self::LeaderKill,
         Self::LeaderFreeze,
         Self::AnyKill,
@@ -143,6 +149,9 @@ impl Nemesis {
         Self::LargePacketLoss,
         Self::SilentNameServers,
         Self::DescriptorExhaustion,
+        Self::AgentDiskError,
+        Self::AgentDiskStall,
+        Self::AgentPidExhaustion,
     ];
 
     /// Its name in scenarios and reports.
@@ -193,6 +202,9 @@ impl Nemesis {
             Self::LargePacketLoss => "large-packet-loss",
             Self::SilentNameServers => "silent-name-servers",
             Self::DescriptorExhaustion => "descriptor-exhaustion",
+            Self::AgentDiskError => "agent-disk-error",
+            Self::AgentDiskStall => "agent-disk-stall",
+            Self::AgentPidExhaustion => "agent-pid-exhaustion",
         }
     }
 
@@ -225,6 +237,15 @@ impl Nemesis {
     #[must_use]
     pub fn needs_faulty_disks(self) -> bool {
         matches!(self, Self::DiskFull | Self::DiskStall | Self::DiskError)
+    }
+
+    /// Whether it acts on the machine of [`crate::sick_machine::SICK_AGENT`].
+    #[must_use]
+    pub fn sickens_agent(self) -> bool {
+        matches!(
+            self,
+            Self::AgentDiskError | Self::AgentDiskStall | Self::AgentPidExhaustion
+        )
     }
 
     /// Whether it needs masters in their own network namespaces.
@@ -281,6 +302,7 @@ impl Nemesis {
     #[must_use]
     pub fn can_overlap(self) -> bool {
         self.cuts_links()
+            || self.sickens_agent()
             || matches!(
                 self,
                 Self::LeaderKill
@@ -296,10 +318,14 @@ impl Nemesis {
             )
     }
 
-    /// Whether it can be in force together with `other`. The effects of two partitions could not be distinguished.
+    /// Whether it can be in force together with `other`. The effects of two partitions could not be distinguished,
+    /// nor those of two faults of an agent, which may be unable to start while it is sick.
     #[must_use]
     pub fn can_overlap_with(self, other: Self) -> bool {
-        let are_alike = self == other || (self.cuts_links() && other.cuts_links());
+        let hits_agent = |it: Self| it.sickens_agent() || it == Self::AgentKill;
+        let are_alike = self == other
+            || (self.cuts_links() && other.cuts_links())
+            || (hits_agent(self) && hits_agent(other));
         self.can_overlap() && other.can_overlap() && !are_alike
     }
 }

@@ -62,6 +62,7 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("disks", include_str!("../scenarios/disks.toml")),
     ("bit-flip", include_str!("../scenarios/bit-flip.toml")),
     ("agent-gone", include_str!("../scenarios/agent-gone.toml")),
+    ("sick-agent", include_str!("../scenarios/sick-agent.toml")),
     ("clock-jump", include_str!("../scenarios/clock-jump.toml")),
     ("kills", include_str!("../scenarios/kills.toml")),
     ("untold", include_str!("../scenarios/untold.toml")),
@@ -348,6 +349,13 @@ impl Scenario {
             !(scenario.workload.stateful && scenario.has(Nemesis::AgentGone)),
             "agent-gone deletes the volumes that 'workload.stateful' checks; remove one of them"
         );
+        let workload = &scenario.workload;
+        anyhow::ensure!(
+            !scenario.has_sick_agent()
+                || (workload.apps == 0 && !workload.jobs && !workload.stateful),
+            "a sick agent makes commands fail, which the invariants of 'workload.apps', 'jobs' and 'stateful' do not \
+             allow; use two scenarios"
+        );
         Ok(scenario)
     }
 
@@ -386,6 +394,12 @@ impl Scenario {
             Some(demand) => demand.clone(),
             None => self.nemesis.iter().map(|fault| fault.kind).collect(),
         }
+    }
+
+    /// Whether an agent needs a machine that can fall sick.
+    #[must_use]
+    pub fn has_sick_agent(&self) -> bool {
+        self.nemesis.iter().any(|fault| fault.kind.sickens_agent())
     }
 
     /// Whether masters need disks with fault injection.
@@ -466,8 +480,8 @@ mod tests {
     }
 
     #[test]
-    fn two_scenarios_demand_all_faults_that_can_be_combined() {
-        let demanded = ["everything", "overlapping"]
+    fn three_scenarios_demand_all_faults_that_can_be_combined() {
+        let demanded = ["everything", "overlapping", "sick-agent"]
             .map(|name| Scenario::find(name).expect("a scenario").demanded());
         let mut others = Nemesis::ALL.to_vec();
         others.retain(|nemesis| !demanded.concat().contains(nemesis));

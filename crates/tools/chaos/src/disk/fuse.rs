@@ -66,6 +66,7 @@ impl PassThrough {
     }
 
     fn path(&self, inode: INodeNo) -> Result<PathBuf, Errno> {
+        self.switch.fail_if_dead()?;
         let tables = self.tables();
         let path = tables.inodes.path(inode.0).ok_or(Errno::ENOENT)?;
         Ok(path.to_owned())
@@ -76,6 +77,7 @@ impl PassThrough {
     }
 
     fn file(&self, handle: FileHandle) -> Result<Arc<File>, Errno> {
+        self.switch.fail_if_dead()?;
         let tables = self.tables();
         tables.open.get(&handle.0).cloned().ok_or(Errno::EBADF)
     }
@@ -264,6 +266,36 @@ impl Filesystem for PassThrough {
             Ok((attr, handle)) => {
                 reply.created(&TTL, &attr, Generation(0), handle, FopenFlags::empty());
             }
+            Err(error) => reply.error(error),
+        }
+    }
+
+    fn symlink(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        reply: ReplyEntry,
+    ) {
+        let create = || {
+            self.switch.fail_change_if_faulty(FreeSpace::Needed)?;
+            let path = self.child_path(parent, name)?;
+            std::os::unix::fs::symlink(target, &path)?;
+            self.attr(&path)
+        };
+        match create() {
+            Ok(attr) => reply.entry(&TTL, &attr, Generation(0)),
+            Err(error) => reply.error(error),
+        }
+    }
+
+    fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
+        match self
+            .path(ino)
+            .and_then(|path| Ok(std::fs::read_link(path)?))
+        {
+            Ok(target) => reply.data(target.as_os_str().as_encoded_bytes()),
             Err(error) => reply.error(error),
         }
     }

@@ -33,6 +33,8 @@ pub enum DiskFault {
     Stall,
     /// Changes and syncs fail with EIO. Reads work.
     Error,
+    /// Each access fails with EIO, as on a network disk.
+    Dead,
 }
 
 /// Whether a change to the file system needs free space.
@@ -82,11 +84,18 @@ impl FaultSwitch {
     fn fail_change_if_faulty(&self, space: FreeSpace) -> Result<(), Errno> {
         let errno = match self.fault() {
             DiskFault::Full if space == FreeSpace::Needed => Errno::ENOSPC,
-            DiskFault::Error => Errno::EIO,
+            DiskFault::Error | DiskFault::Dead => Errno::EIO,
             _ => return Ok(()),
         };
         self.count_affected_call();
         Err(errno)
+    }
+
+    fn fail_if_dead(&self) -> Result<(), Errno> {
+        match self.fault() {
+            DiskFault::Dead => self.fail_change_if_faulty(FreeSpace::NotNeeded),
+            _ => Ok(()),
+        }
     }
 
     /// Runs a sync, and replies immediately or at the end of a stall.

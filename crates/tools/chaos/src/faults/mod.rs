@@ -21,6 +21,7 @@ mod packets;
 mod plan;
 mod processes;
 mod restore;
+mod sick_agent;
 mod slow_framework;
 mod snapshots;
 mod switchable;
@@ -236,6 +237,9 @@ impl<'a, D: Driver> FaultInjector<'a, D> {
             Nemesis::AgentGone => {
                 self.mark_agent_gone_and_restart(step.random_bits, duration)
                     .await
+            }
+            Nemesis::AgentDiskError | Nemesis::AgentDiskStall | Nemesis::AgentPidExhaustion => {
+                self.sicken_agent(step.nemesis, duration).await
             }
             Nemesis::PartitionAgents => self.partition_agents(step.random_bits, duration).await,
             Nemesis::SnapshotRestore => self.restore(step).await,

@@ -59,6 +59,11 @@ pub(super) fn check(history: &History) -> Verdict {
         if *starts > 1 {
             verdict.add_violation_about(history, task, format!("{task} ran {starts} times"));
         }
+        // Its framework would launch it again.
+        let mut ends = terminal_updates.get(task.as_str()).into_iter().flatten();
+        if ends.any(|(state, _)| *state == "TASK_DROPPED") {
+            verdict.add_violation_about(history, task, format!("{task} ran, and is TASK_DROPPED"));
+        }
     }
     verdict
 }
@@ -91,5 +96,9 @@ mod tests {
         let mut again = good;
         again.ledger = Some([("t".to_owned(), 2)].into());
         assert_eq!(check(&again).violations, ["t ran 2 times"]);
+        let mut dropped = framework(base().chain([updated("t", "TASK_DROPPED", "a")]));
+        assert!(check(&dropped).holds());
+        dropped.ledger = Some([("t".to_owned(), 1)].into());
+        assert_eq!(check(&dropped).violations, ["t ran, and is TASK_DROPPED"]);
     }
 }

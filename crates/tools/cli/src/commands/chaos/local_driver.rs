@@ -25,6 +25,7 @@ use regency_chaos::namespaces::NetworkLink;
 use regency_chaos::process::observe;
 use regency_chaos::run::RunPlan;
 use regency_chaos::scenario::Nemesis;
+use regency_chaos::sick_machine::{SICK_AGENT, SickMachine};
 use regency_client::Http;
 use regency_local::{Cluster, Config, MASTERS_MAX, MemberExit, MemberKind};
 use regency_master::failpoint;
@@ -70,6 +71,8 @@ pub(super) struct LocalDriver {
     /// The port of the proxy for agents of each slot; empty without `agent_links`.
     agent_proxy_ports: Vec<u16>,
     disks: Disks,
+    /// If the scenario needs it; the error says why it is unavailable.
+    sick_machine: Option<anyhow::Result<SickMachine>>,
     networks: Networks,
     /// Port slot of each master, by id.
     slots: BTreeMap<u64, u16>,
@@ -119,6 +122,7 @@ impl LocalDriver {
             netns: networks.netns(),
             raft_proxies: raft_proxies.iter().map(|(_, port)| *port).collect(),
             agent_proxies: agent_proxies.ports(),
+            agent_flags: agent_flags(plan),
             log_format: logs.log_format,
             log_filter: logs.log_filter.clone(),
             ..Config::new(&plan.program)
@@ -130,6 +134,13 @@ impl LocalDriver {
         let agent_links = agent_proxies.start_forwarding(&cluster)?;
         let programs = Programs::for_plan(plan, &mut cluster)?;
         let disks = Disks::mount_all(plan, &cluster)?;
+        let sick_machine = plan.scenario.has_sick_agent().then(|| {
+            let agent = cluster
+                .agents
+                .first()
+                .context("the scenario has no agents")?;
+            SickMachine::new(&plan.scratch.join("disks/agent"), &agent.dir)
+        });
 
         start_members(
             &mut cluster,
@@ -151,6 +162,7 @@ impl LocalDriver {
             agent_links,
             agent_proxy_ports: config.agent_proxies.clone(),
             disks,
+            sick_machine,
             networks,
             next_id: n_masters + 1,
             next_slot: n_masters + 1,
@@ -159,7 +171,7 @@ impl LocalDriver {
             programs,
             unreported_exits: Vec::new(),
         };
-        if let Err(error) = ready {
+        if let Err(error) = ready.and_then(|()| driver.confine_if_sick(SICK_AGENT)) {
             driver.stop().await?;
             return Err(error);
         }
@@ -172,11 +184,27 @@ impl LocalDriver {
         for disk in self.disks.mounted.values() {
             disk.set(DiskFault::None);
         }
+        if let Some(machine) = self.sick_machine() {
+            machine.disk.set(DiskFault::None);
+            machine.processes.set_exhausted(false)?;
+        }
         self.cluster.stop().await?;
+        if let Some(Ok(machine)) = self.sick_machine {
+            machine.disk.unmount()?;
+            machine.processes.remove()?;
+        }
         for (_, disk) in self.disks.mounted {
             disk.unmount()?;
         }
         Ok(())
+    }
+
+    /// Puts the sick agent, which has just started, into the control group of its machine.
+    fn confine_if_sick(&self, member: Member) -> anyhow::Result<()> {
+        match (self.sick_machine(), self.pid(member)) {
+            (Some(machine), Some(pid)) if member == SICK_AGENT => machine.processes.add(pid),
+            _ => Ok(()),
+        }
     }
 
     fn find_member(&self, member: Member) -> Option<&regency_local::Member> {
@@ -318,6 +346,15 @@ fn master_flags(plan: &RunPlan) -> Vec<String> {
     flags
 }
 
+fn agent_flags(plan: &RunPlan) -> Vec<String> {
+    // In control groups of their own, tasks would escape the limit of the sick machine.
+    let isolation = plan
+        .scenario
+        .has_sick_agent()
+        .then_some("--isolation=process");
+    isolation.into_iter().map(str::to_owned).collect()
+}
+
 fn chaos_member(kind: MemberKind, id: u16) -> Member {
     match kind {
         MemberKind::Master => Member::master(id.into()),
@@ -408,6 +445,10 @@ impl Driver for LocalDriver {
             Nemesis::Upgrade if self.programs.old.is_none() => {
                 Some("needs --old-program".to_owned())
             }
+            _ if nemesis.sickens_agent() => {
+                let error = self.sick_machine.as_ref()?.as_ref().err()?;
+                Some(format!("{error:#}"))
+            }
             _ if nemesis.needs_faulty_disks() => self.disks.unavailable_reason.clone(),
             _ => self.networks.unavailable.get(&nemesis).cloned(),
         }
@@ -423,7 +464,7 @@ impl Driver for LocalDriver {
         if let Some(links) = outgoing {
             links.register_pid(pid, member.id);
         }
-        Ok(())
+        self.confine_if_sick(member)
     }
 
     async fn kill(&mut self, member: Member) -> anyhow::Result<bool> {
@@ -514,6 +555,10 @@ impl Driver for LocalDriver {
         }
     }
 
+    fn sick_machine(&self) -> Option<&SickMachine> {
+        self.sick_machine.as_ref()?.as_ref().ok()
+    }
+
     fn pid(&self, member: Member) -> Option<i32> {
         self.find_member(member)?.pid()
     }
@@ -584,6 +629,7 @@ mod tests {
             agent_links: None,
             agent_proxy_ports: Vec::new(),
             disks: Disks::default(),
+            sick_machine: None,
             networks: Networks::default(),
             slots: BTreeMap::new(),
             next_id: 4,

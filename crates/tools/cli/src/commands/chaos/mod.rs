@@ -125,7 +125,7 @@ pub(crate) struct CommonFlags {
     )]
     master_flag: Vec<String>,
 
-    /// `regency` binary of an earlier release, to be run by all agents and by `--old-masters` masters. Default for a
+    /// `regency` binary of an earlier release, to be run by all healthy agents and by `--old-masters` masters. Default for a
     /// replay: the binary in the report.
     #[arg(long, value_name = "FILE", conflicts_with = "cluster")]
     old_program: Option<PathBuf>,

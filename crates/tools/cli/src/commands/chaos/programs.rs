@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use regency_chaos::driver::{Kind, Member};
 use regency_chaos::run::RunPlan;
+use regency_chaos::sick_machine::SICK_AGENT;
 use regency_local::{Cluster, MemberKind};
 
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +38,8 @@ impl Programs {
         programs.old = Some(old.program.clone());
         let masters = (1..=old.masters).map(|id| Member::master(u64::from(id)));
         let agents = (1..=plan.scenario.agents).map(|id| Member::agent(u64::from(id)));
-        for member in masters.chain(agents) {
+        let is_sick = |member: &Member| *member == SICK_AGENT && plan.scenario.has_sick_agent();
+        for member in masters.chain(agents).filter(|it| !is_sick(it)) {
             programs.assign(cluster, member, ProgramVersion::Old)?;
         }
         Ok(programs)
