@@ -317,6 +317,18 @@ def _black_box_tests() -> list[Step]:
             test("chaos-disks", "disks are full, stalled or broken", f"{chaos} --scenario disks --for 1m", 150),
             missing=fuse,
         ),
+        replace(
+            test(
+                "chaos-sick-agent", "an agent's disk and pids fail", f"{chaos} --scenario sick-agent --for 80s", 180
+            ),
+            missing=fuse + has.control_groups(),
+        ),
+        test(
+            "file-faults",
+            "some uses of files by an agent fail; .ci/nightly has all",
+            f'chaos-tests/system/file-faults/run {PROGRAM} --sample 40 --seed "$REGENCY_SEED"',
+            120,
+        ),
         test("java", "each task of the Java driver runs once", f"crates/clients/java/test {PROGRAM}", 240, "get-spark"),
         test("pymesos", "schedulers and executors", f"chaos-tests/clients/pymesos/run {PROGRAM}", 240, "get-pymesos"),
         *(

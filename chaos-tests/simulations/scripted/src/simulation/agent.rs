@@ -29,6 +29,8 @@ impl World {
             return;
         }
         let epoch = machine.checkpoint.epoch;
+        let faults = machine.faults(self.wall);
+        self.machines[at].checkpoint.spec.set_faults(&faults);
         let mut session = match self.masters.leader.sessions.remove(&epoch) {
             Some(session) => session,
             None => self.attach(at),
@@ -39,6 +41,7 @@ impl World {
         {
             self.deliver(at, &mut session, Input::Removed);
         }
+        session.set_faults(&faults);
         self.deliver(at, &mut session, Input::Contact);
         let confirmed = self.machines[at].checkpoint.command_seq;
         self.deliver(at, &mut session, Input::Sync);
@@ -298,6 +301,17 @@ impl World {
 
     fn start(&mut self, at: usize, launch: Launch, info: Bytes) {
         let mut process = self.new_process(launch, info);
+        if self.machines[at].is_sick() {
+            self.log_effect(format_args!("{} drops {process}", self.machines[at].name));
+            self.emit(Event::Dropping(&process));
+            process.update(
+                TaskState::Dropped,
+                Some(task_status::Reason::ContainerLaunchFailed),
+                self.wall,
+            );
+            self.machines[at].reports_fault_from = Some(self.wall);
+            return self.machines[at].processes.push(process);
+        }
         process.update(TaskState::Running, None, self.wall);
         let volume = process
             .volume

@@ -234,6 +234,12 @@ mod campaigns {
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
+    fn sick_machines_attract_no_work_and_break_no_rule() {
+        assert_holds(Profile::Sickness, 100);
+    }
+
+    #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn migrations_canaries_and_apps_on_every_agent_keep_all_rules() {
         assert_holds(Profile::Applications, 150);
     }

@@ -124,6 +124,10 @@ const fn floors(profile: Profile) -> Floors {
             ("a bidder pays more than the floor", 330),
             ("a new leader finds a claim", 330),
         ],
+        Profile::Sickness => &[
+            ("F1: a launch is dropped", 100),
+            ("F1: an agent is unfit", 250),
+        ],
         Profile::Discovery => &[("D2: an instance that has served gets its signal", 300)],
         Profile::Applications => &[
             ("A1: an instance starts after its migration", 100),
@@ -166,7 +170,7 @@ const fn histories_min(profile: Profile) -> u64 {
     match profile {
         Profile::Mixed | Profile::DamagedApps => 400,
         Profile::Databases | Profile::Workflows | Profile::Applications => 100,
-        Profile::Contention | Profile::Discovery | Profile::Clusters => 20,
+        Profile::Contention | Profile::Discovery | Profile::Clusters | Profile::Sickness => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
     }
 }

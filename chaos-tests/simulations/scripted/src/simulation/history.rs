@@ -66,6 +66,7 @@ impl World {
             | Profile::Contention
             | Profile::Guarantees
             | Profile::Discovery
+            | Profile::Sickness
             | Profile::Applications
             | Profile::Clusters => {}
             Profile::Preemption => {

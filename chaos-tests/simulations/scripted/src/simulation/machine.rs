@@ -23,6 +23,7 @@ pub(super) const RESOURCES: &str = "cpus:4.5;mem:1000;disk:1000;ports:[8000-8009
 const WHOLE_RESOURCES: &str = "cpus:4;mem:1000;disk:1000;ports:[8000-8099]";
 /// The cpus of an agent that jobs can use.
 pub(super) const WHOLE_CPUS: u64 = 4;
+pub(super) const SELF_TEST_INTERVAL_MS: u64 = 10_000;
 /// The time from SIGTERM to the end of a process.
 pub(super) const GRACE_MS: u64 = 2_000;
 
@@ -175,6 +176,8 @@ pub(super) struct Machine {
     pub(super) is_rented: bool,
     pub(super) is_on: bool,
     pub(super) is_cut_off: bool,
+    /// While it is sick, the time from which its agent reports a fault.
+    pub(super) reports_fault_from: Option<WallTime>,
     /// Whether an operator has declared it gone.
     pub(super) is_marked_gone: bool,
     /// Whether an operator has named it to be destroyed.
@@ -206,6 +209,7 @@ impl Machine {
             is_rented: false,
             is_on: true,
             is_cut_off: false,
+            reports_fault_from: None,
             is_marked_gone: false,
             has_destroy_order: false,
             attaches_at: WallTime(0),
@@ -219,6 +223,15 @@ impl Machine {
     /// Takes away the half cpu that no job can use. Guarantees are kept as sums, in which two halves count as one.
     pub(super) fn keep_whole_cpus(&mut self) {
         self.checkpoint.spec.total = parse::resources(WHOLE_RESOURCES, "*").unwrap();
+    }
+
+    pub(super) const fn is_sick(&self) -> bool {
+        self.reports_fault_from.is_some()
+    }
+
+    pub(super) fn faults(&self, wall: WallTime) -> Vec<String> {
+        let noticed = self.reports_fault_from.filter(|it| *it <= wall);
+        Vec::from_iter(noticed.map(|_| "no-processes".to_owned()))
     }
 
     pub(super) fn alive(&self) -> impl Iterator<Item = &Process> {

@@ -43,6 +43,17 @@ impl World {
                 self.machines[at].is_on = true;
                 self.machines[at].is_cut_off = false;
             }
+            MachineStep::FallSick => {
+                self.log(format_args!("{name} falls sick"));
+                let next_test = WallTime(self.wall.0 + super::machine::SELF_TEST_INTERVAL_MS);
+                self.machines[at]
+                    .reports_fault_from
+                    .get_or_insert(next_test);
+            }
+            MachineStep::Recover => {
+                self.machines[at].reports_fault_from.take()?;
+                self.log(format_args!("{name} recovers"));
+            }
             MachineStep::Reboot => {
                 self.count("a machine reboots");
                 self.change_machine(at, MachineStep::PowerOff);
@@ -253,6 +264,7 @@ impl World {
             if self.machines[at].is_cut_off || !self.machines[at].is_on {
                 self.change_machine(at, MachineStep::Return);
             }
+            self.change_machine(at, MachineStep::Recover);
         }
     }
 

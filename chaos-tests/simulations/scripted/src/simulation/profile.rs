@@ -33,6 +33,8 @@ pub enum Profile {
     Applications,
     /// Three peer clusters whose runs overflow, under partitions, failovers and restores.
     Clusters,
+    /// The histories of `mixed`, on machines that fall sick and recover.
+    Sickness,
 }
 
 impl Profile {
@@ -48,13 +50,18 @@ impl Profile {
                 | Self::Discovery
                 | Self::Applications
                 | Self::Clusters
+                | Self::Sickness
         )
     }
 
     /// The pools that its histories may set.
     pub(super) const fn pools(self) -> &'static [&'static str] {
         match self {
-            Self::Mixed | Self::Databases | Self::Discovery | Self::Applications => &POOLS,
+            Self::Mixed
+            | Self::Databases
+            | Self::Discovery
+            | Self::Applications
+            | Self::Sickness => &POOLS,
             Self::Contention => &SHARED_POOLS,
             _ => &ALL_POOLS,
         }

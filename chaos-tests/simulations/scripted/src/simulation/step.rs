@@ -114,6 +114,9 @@ pub(super) enum MachineStep {
     CutOff,
     PowerOff,
     Reboot,
+    /// Each launch fails before its command. Its agent notices that at the first, or at its next self-test.
+    FallSick,
+    Recover,
     /// It is connected and switched on.
     Return,
     /// It is installed again, with an empty disk.

@@ -10,6 +10,7 @@ mod data;
 mod discovery;
 mod exclusivity;
 mod faultless;
+mod fitness;
 mod guarantees;
 mod isolation;
 mod kept_room;
@@ -68,6 +69,11 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
         Profile::Discovery => {
             let mut all = common();
             all.push(Box::<discovery::DiscoveryChecker>::default());
+            return all;
+        }
+        Profile::Sickness => {
+            let mut all = common();
+            all.push(Box::<fitness::FitnessChecker>::default());
             return all;
         }
         Profile::Applications => {
@@ -136,6 +142,8 @@ pub(super) enum Event<'a> {
     /// A proposal, before it is applied or refused.
     Committing(&'a Command),
     Starting(&'a Process),
+    /// Its machine is sick.
+    Dropping(&'a Process),
     Signalling(&'a Machine, &'a Process, SignalCause),
     VolumeDestroyed(&'a String),
     ProcessCrashed,

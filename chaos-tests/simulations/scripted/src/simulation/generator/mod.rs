@@ -10,7 +10,7 @@ mod workflows;
 use regency_testkit::Rng;
 
 use super::profile::Profile;
-use super::step::{AppStep, ScheduleStep, Step};
+use super::step::{AppStep, MachineStep, ScheduleStep, Step};
 
 const SCHEDULE_STEPS: [ScheduleStep; 4] = [
     ScheduleStep::Pause,
@@ -24,6 +24,7 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
     match profile {
         Profile::Mixed => features::mixed(rng),
         Profile::Discovery => with_discovery(features::mixed(rng)),
+        Profile::Sickness => with_sickness(features::mixed(rng), Rng::new(!seed)),
         Profile::Applications if seed.is_multiple_of(10) => {
             with_discovery(features::applications(rng))
         }
@@ -38,6 +39,22 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
         Profile::DamagedApps => damaged_apps::steps(&mut rng),
         Profile::Workflows => workflows::steps(&mut rng, true),
     }
+}
+
+fn with_sickness(steps: Vec<Step>, mut rng: Rng) -> Vec<Step> {
+    let mut all = Vec::new();
+    for step in steps {
+        if rng.chance(25) {
+            let change = if rng.chance(45) {
+                MachineStep::FallSick
+            } else {
+                MachineStep::Recover
+            };
+            all.push(Step::Machine(rng.index(60), change));
+        }
+        all.push(step);
+    }
+    all
 }
 
 fn with_discovery(mut steps: Vec<Step>) -> Vec<Step> {

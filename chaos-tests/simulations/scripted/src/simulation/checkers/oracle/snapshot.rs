@@ -2,7 +2,7 @@
 
 use regency_jobs::RunKey;
 use regency_resources::Resources;
-use regency_state::model::RoleConfig;
+use regency_state::model::{Agent, RoleConfig};
 use regency_types::AgentId;
 use regency_workload::framework;
 use regency_workload::restore;
@@ -20,6 +20,11 @@ impl Cluster {
         let attached = || world.processes().filter(|(it, _)| world.is_attached(it));
         let is_known = !world.masters.is_isolated
             && !restore::awaits_agents(state)
+            && world.machines.iter().all(|machine| {
+                world
+                    .agent(machine)
+                    .is_none_or(|it| is_unfit(it) == machine.is_sick())
+            })
             && registered().all(|it| {
                 world.masters.leader.attached.contains(&it.id)
                     && !it.awaits_inventory
@@ -59,7 +64,7 @@ impl Cluster {
             .filter_map(|it| allocation(&it.agent, &it.role, unreserved_cpus(&it.resources)));
         Some(Self {
             agents: registered()
-                .filter(|it| !it.deactivated)
+                .filter(|it| !it.deactivated && !is_unfit(it))
                 .map(|it| (it.spec.hostname.clone(), it.total.scalar("cpus").0))
                 .collect(),
             pools: state
@@ -74,6 +79,10 @@ impl Cluster {
             offers: offers.filter(|it| it.cpus > 0).collect(),
         })
     }
+}
+
+fn is_unfit(agent: &Agent) -> bool {
+    agent.spec.faults().next().is_some()
 }
 
 fn unreserved_cpus(resources: &Resources) -> Cpus {
