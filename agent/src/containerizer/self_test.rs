@@ -30,7 +30,8 @@ const DISK_STALLED_AFTER: Duration = Duration::from_secs(20);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A launch needs a shim, a command and two threads for its output.
 const PROCESSES_PER_LAUNCH: usize = 4;
-/// After a failure the test asks for room for this many launches: others that failed with it have just freed theirs.
+/// After a failure, and until the agent is fit again, the test asks for room for this many launches: those that failed
+/// have just freed theirs.
 const LAUNCHES_AFTER_FAILURE: usize = 4;
 const PIPES_PER_LAUNCH: usize = 4;
 
@@ -110,8 +111,8 @@ pub(crate) async fn run(context: Arc<LaunchContext>) {
             INTERVAL_WHILE_UNFIT
         };
         let n_launches = match timeout(interval, handle.request.notified()).await {
-            Ok(()) => LAUNCHES_AFTER_FAILURE,
-            Err(_elapsed) => 1,
+            Err(_elapsed) if raised.failed_at.is_empty() => 1,
+            _ => LAUNCHES_AFTER_FAILURE,
         };
         handle.rounds.send_modify(|it| it.begun += 1);
         for (fault, cause) in handle.take_launch_errors() {

@@ -49,10 +49,11 @@ impl PipeCopiers {
     /// Starts the threads, unless they run already.
     ///
     /// # Errors
-    /// When a thread cannot be created.
+    /// When a thread cannot be created. The call may be repeated.
     pub(super) fn start_threads(&mut self) -> io::Result<()> {
-        for (reader, file) in self.waiting.drain(..) {
-            self.running.push(PipeCopier::begin(reader, file)?);
+        while let Some((reader, _)) = self.waiting.first() {
+            let copier = PipeCopier::begin(reader.try_clone()?, || self.waiting.remove(0).1)?;
+            self.running.push(copier);
         }
         Ok(())
     }

@@ -35,17 +35,25 @@ impl PipeCopier {
     /// Starts copying from `pipe` to a [`RotatedFile`](super::rotation::RotatedFile).
     ///
     /// # Errors
-    /// When there is no thread for it.
-    pub(super) fn begin(
+    /// When there is no thread for it. `take_output` has not been called then.
+    pub(super) fn begin<W: Write + Send + 'static>(
         pipe: impl Into<OwnedFd>,
-        output: impl Write + Send + 'static,
+        take_output: impl FnOnce() -> W,
     ) -> io::Result<Self> {
         let pipe = std::fs::File::from(pipe.into());
-        let (copy, finish_writer) = CopyLoop::new(&pipe, output)?;
+        let (finish_reader, finish_writer) = prepare_copy(&pipe)?;
+        let (sender, outputs) = std::sync::mpsc::channel();
+        let copy = move || {
+            if let Ok(output) = outputs.recv() {
+                CopyLoop::new(finish_reader, output).run(pipe);
+            }
+        };
         let thread = std::thread::Builder::new()
             .name("output".to_owned())
             .stack_size(STACK_BYTES)
-            .spawn(move || copy.run(pipe))?;
+            .spawn(copy)?;
+        // The thread waits for this.
+        let _ = sender.send(take_output());
         Ok(Self {
             finish_writer,
             thread,
@@ -68,9 +76,15 @@ impl PipeCopier {
 /// When the copy cannot begin.
 pub(super) fn copy_rest(pipe: io::PipeReader, output: impl Write) -> io::Result<()> {
     // Dropping the finish pipe immediately makes the loop end once the data is read.
-    let (copy, _) = CopyLoop::new(&pipe, output)?;
-    copy.run(pipe);
+    let (finish_reader, _) = prepare_copy(&pipe)?;
+    CopyLoop::new(finish_reader, output).run(pipe);
     Ok(())
+}
+
+/// Makes reads of `pipe` non-blocking, and returns the pipe whose closing ends the copy.
+fn prepare_copy(pipe: impl AsFd) -> io::Result<(io::PipeReader, io::PipeWriter)> {
+    rustix::io::ioctl_fionbio(pipe, true)?;
+    io::pipe()
 }
 
 struct CopyLoop<W> {
@@ -83,18 +97,13 @@ struct CopyLoop<W> {
 }
 
 impl<W: Write> CopyLoop<W> {
-    /// Also returns the pipe whose closing ends the loop.
-    fn new(pipe: impl AsFd, output: W) -> io::Result<(Self, io::PipeWriter)> {
-        // Makes reads non-blocking.
-        rustix::io::ioctl_fionbio(pipe, true)?;
-        let (finish_reader, finish_writer) = io::pipe()?;
-        let copy = Self {
+    fn new(finish_reader: io::PipeReader, output: W) -> Self {
+        Self {
             finish_reader,
             output,
             full_since: None,
             dropped: None,
-        };
-        Ok((copy, finish_writer))
+        }
     }
 
     fn run(mut self, mut pipe: impl Read + AsFd) {
@@ -216,7 +225,7 @@ mod tests {
     fn all_that_was_written_is_there_at_the_end() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let (pipe, mut into) = io::pipe().expect("a pipe");
-        let copying = PipeCopier::begin(pipe, file.reopen().expect("a file")).expect("a thread");
+        let copying = PipeCopier::begin(pipe, || file.reopen().expect("a file")).expect("a thread");
         let lines: String = (0..20_000).map(|n| format!("line {n}\n")).collect();
         into.write_all(lines.as_bytes()).expect("somebody reads");
         // The write end is still open.
@@ -243,7 +252,7 @@ mod tests {
             given,
             n_failures: 2,
         };
-        let copying = PipeCopier::begin(pipe, broken).expect("a thread");
+        let copying = PipeCopier::begin(pipe, || broken).expect("a thread");
         let next = || String::from_utf8(taken.recv().expect("it goes on")).expect("text");
         into.write_all(b"lost").expect("somebody reads");
         assert_eq!(next(), "lost");

@@ -31,6 +31,7 @@ use super::status_files::{
 pub(super) const DESCENDANTS_GRACE: Duration = Duration::from_secs(2);
 /// A command that ends within this time needs no threads for its output, which waits in the pipes.
 const COPY_DELAY: Duration = Duration::from_millis(50);
+const COPY_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
     let Some((mut socket, spec)) = handshake::read_spec::<CommandSpec>()? else {
@@ -78,7 +79,7 @@ async fn run_command(
     let exit = tokio::select! {
         biased;
         exit = wait_for_exit(folder, &mut command, signals, &mut oom_watcher) => exit?,
-        never = start_copiers_after_delay(spec, &mut copiers) => match never {},
+        never = start_copiers_after_delay(&mut copiers) => match never {},
     };
     descendants::kill_all();
     copiers.finish();
@@ -117,12 +118,15 @@ fn start_with_output(spec: &CommandSpec) -> Result<(RunningCommand, PipeCopiers)
     Ok((start(spec, stdout, stderr)?, copiers))
 }
 
-/// Starts the threads that copy the output, after [`COPY_DELAY`]. Kills the command if they cannot be started.
-async fn start_copiers_after_delay(spec: &CommandSpec, copiers: &mut PipeCopiers) -> Infallible {
+/// Starts the threads that copy the output, after [`COPY_DELAY`]. While the machine has none, the output waits in the
+/// pipes, and a command that fills them waits too.
+async fn start_copiers_after_delay(copiers: &mut PipeCopiers) -> Infallible {
     tokio::time::sleep(COPY_DELAY).await;
     if let Err(error) = copiers.start_threads() {
-        output::report_start_failure(output::open_in_task(spec, "stderr"), &spec.program, &error);
-        descendants::signal_all(Signal::SIGKILL);
+        output::log_line(&format!("cannot copy the command's output yet: {error}"));
+        while copiers.start_threads().is_err() {
+            tokio::time::sleep(COPY_RETRY_INTERVAL).await;
+        }
     }
     std::future::pending().await
 }

@@ -135,3 +135,16 @@ async fn a_launch_on_a_failing_disk_is_dropped_and_the_agent_recovers() {
     task.let_end().await;
     task.message_of("TASK_FINISHED").await;
 }
+
+#[tokio::test]
+async fn a_shim_that_cannot_copy_output_for_a_while_kills_nothing() {
+    let master = Master::leader();
+    let mut agent = Agent::new(&[master.address.to_string()]);
+    agent.start();
+    // Copying begins 50 ms after the start, and needs descriptors. The output is more than a pipe holds.
+    let script = "prlimit --pid $PPID --nofile=0: && sleep 0.3 && prlimit --pid $PPID --nofile=256: && seq 50000";
+    let generation = master.launch("t", script);
+    master.wait_for("t", generation, "TASK_FINISHED").await;
+    let output = std::fs::read_to_string(agent.sandbox("t").join("stdout")).expect("a file");
+    assert_eq!(output.lines().count(), 50_000);
+}
