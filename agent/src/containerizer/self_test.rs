@@ -1,14 +1,16 @@
 //! The agent's test of itself: whether it can still write, open files, start processes and be reached.
 //!
 //! It runs periodically, and whenever a launch or a probe fails, so that the agent's trouble is not held against a task.
+//! After a failure in a step that is the agent's own, it repeats that step without the task: the *suspicion* says which.
+//! A failure in any other step, such as a download, gets only the usual test, so that no task can make its agent unfit.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::FileExt as _;
-use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
@@ -17,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::launcher::{LaunchContext, SetupError};
 use crate::os::files;
 use crate::state::faults::{Fault, Faults};
+use crate::store::work_dir::Paths;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The interval while the test has raised a fault.
@@ -30,8 +33,8 @@ const DISK_STALLED_AFTER: Duration = Duration::from_secs(20);
 const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A launch needs a shim, a command and two threads for its output.
 const PROCESSES_PER_LAUNCH: usize = 4;
-/// After a failure, and until the agent is fit again, the test asks for room for this many launches: those that failed
-/// have just freed theirs.
+/// After a lack of processes or descriptors, the test asks for room for this many launches: those that failed have just
+/// freed theirs.
 const LAUNCHES_AFTER_FAILURE: usize = 4;
 const PIPES_PER_LAUNCH: usize = 4;
 
@@ -40,8 +43,18 @@ const PIPES_PER_LAUNCH: usize = 4;
 pub(crate) struct SelfTest {
     request: Notify,
     rounds: watch::Sender<RoundCounts>,
-    /// The agent's own errors in launches since the last round. They may be over before a test can find them.
-    launch_errors: Mutex<BTreeMap<Fault, String>>,
+    /// From the launches that have failed since the last round.
+    suspicion: Mutex<Suspicion>,
+}
+
+#[derive(Debug, Default)]
+struct Suspicion {
+    /// Errors that no task can have caused. They may be over before a test can find them.
+    faults: BTreeMap<Fault, String>,
+    /// Whether a shim ended before its command.
+    has_lost_shim: bool,
+    /// A directory of the agent in which something could not be created.
+    directory: Option<PathBuf>,
 }
 
 #[derive(Debug, Default)]
@@ -51,19 +64,37 @@ struct RoundCounts {
 }
 
 impl SelfTest {
-    /// Like [`Self::run_now`], and counts the error as a failed test if it is of the agent's own files or processes.
-    pub(crate) async fn run_after(&self, error: &anyhow::Error) {
-        if let Some(fault) = error.downcast_ref().and_then(SetupError::fault) {
-            let errors = self.launch_errors.lock();
-            let mut errors = errors.unwrap_or_else(PoisonError::into_inner);
-            errors.insert(fault, format!("a launch failed: {}", error.root_cause()));
+    /// Like [`Self::run_now`], for a launch that has failed with this error.
+    pub(crate) async fn run_after(&self, error: &anyhow::Error, paths: &Paths) {
+        if let Some(setup_error) = error.downcast_ref::<SetupError>() {
+            let mut suspicion = self.suspicion();
+            let cause = format!("a launch failed: {}", error.root_cause());
+            suspicion
+                .faults
+                .extend(setup_error.fault().map(|it| (it, cause)));
+            match setup_error {
+                SetupError::NotReady(_) => suspicion.has_lost_shim = true,
+                SetupError::File { path, .. } => {
+                    suspicion.directory = paths
+                        .agent_directory_above(path)
+                        .or(suspicion.directory.take());
+                }
+                _ => {}
+            }
         }
         self.run_now().await;
     }
 
-    fn take_launch_errors(&self) -> BTreeMap<Fault, String> {
-        let errors = self.launch_errors.lock();
-        std::mem::take(&mut errors.unwrap_or_else(PoisonError::into_inner))
+    /// Like [`Self::run_now`], for a shim that could not start its command.
+    pub(crate) async fn run_after_lost_shim(&self) {
+        self.suspicion().has_lost_shim = true;
+        self.run_now().await;
+    }
+
+    fn suspicion(&self) -> MutexGuard<'_, Suspicion> {
+        self.suspicion
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Brings the faults up to date, after a failure that may be the agent's own.
@@ -104,24 +135,36 @@ pub(crate) async fn run(context: Arc<LaunchContext>) {
         faults: &context.faults,
         failed_at: Default::default(),
     };
+    let mut suspect_directory = None;
     loop {
         let interval = if raised.failed_at.is_empty() {
             INTERVAL
         } else {
             INTERVAL_WHILE_UNFIT
         };
-        let n_launches = match timeout(interval, handle.request.notified()).await {
-            Err(_elapsed) if raised.failed_at.is_empty() => 1,
-            _ => LAUNCHES_AFTER_FAILURE,
-        };
+        let _ = timeout(interval, handle.request.notified()).await;
         handle.rounds.send_modify(|it| it.begun += 1);
-        for (fault, cause) in handle.take_launch_errors() {
+        let suspicion = std::mem::take(&mut *handle.suspicion());
+        for (fault, cause) in suspicion.faults {
             raised.record(fault, Some(cause));
         }
-        raised.record(Fault::NoDescriptors, lack_of_descriptors(n_launches));
-        raised.record(Fault::NoProcesses, lack_of_processes(n_launches));
+        // A directory that has failed is tested until it works.
+        suspect_directory.take_if(|_| !context.faults.has(Fault::DiskFailing));
+        suspect_directory = suspect_directory.or(suspicion.directory);
+        let n_launches = |fault| match suspicion.has_lost_shim || context.faults.has(fault) {
+            true => LAUNCHES_AFTER_FAILURE,
+            false => 1,
+        };
+        raised.record(
+            Fault::NoDescriptors,
+            lack_of_descriptors(n_launches(Fault::NoDescriptors)),
+        );
+        raised.record(
+            Fault::NoProcesses,
+            lack_of_processes(n_launches(Fault::NoProcesses)),
+        );
         raised.record(Fault::AddressLost, local_ip.and_then(loss_of_address));
-        test_disk(&context, &mut raised).await;
+        test_disk(&context, suspect_directory.clone(), &mut raised).await;
         handle.rounds.send_modify(|it| it.ended += 1);
         sleep(INTERVAL_MIN).await;
     }
@@ -154,9 +197,20 @@ fn loss_of_address(ip: IpAddr) -> Option<String> {
         .then(|| format!("this machine no longer has the address {ip}"))
 }
 
-async fn test_disk(context: &LaunchContext, raised: &mut RaisedFaults<'_>) {
+async fn test_disk(
+    context: &LaunchContext,
+    directory: Option<PathBuf>,
+    raised: &mut RaisedFaults<'_>,
+) {
     let path = context.paths.self_test();
-    let mut writing = tokio::task::spawn_blocking(move || write_and_sync(&path));
+    let mut writing = tokio::task::spawn_blocking(move || {
+        match write_and_sync(&path) {
+            // That is what `disk-read-only` stands for.
+            Err(error) if files::is_read_only(&error) => return Ok(()),
+            result => result?,
+        }
+        directory.map_or(Ok(()), |it| create_and_remove_in(&it))
+    });
     let (result, stall) = match timeout(DISK_STALLED_AFTER, &mut writing).await {
         Ok(result) => (result, None),
         Err(_) => {
@@ -182,9 +236,15 @@ fn write_and_sync(path: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
+fn create_and_remove_in(directory: &Path) -> io::Result<()> {
+    let path = directory.join(".self-test");
+    std::fs::create_dir_all(&path)?;
+    std::fs::remove_dir(&path)
+}
+
 /// Whether an error of the disk test is what another fault stands for.
 fn has_other_fault(error: &io::Error) -> bool {
-    files::is_disk_full(error) || files::is_read_only(error) || files::is_lack_of_resources(error)
+    files::is_disk_full(error) || files::is_lack_of_resources(error)
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ use super::protocol::spec::CommandSpec;
 use super::status_files::{
     mark_terminated, sync_output_file, write_command_pid, write_limitation, write_oom_limitation,
 };
+use crate::os::files;
 
 /// Time that the remaining processes of a terminated command get after its first process has ended, which is often a
 /// shell that does not wait for them.
@@ -97,6 +98,10 @@ fn report_failed_start(
 ) -> Exit {
     output::report_start_failure(output::open_in_task(spec, "stderr"), &spec.program, error);
     match error.setup_failure() {
+        // That is the machine's failure. Without a limitation the task is dropped.
+        Some(_) if matches!(error, StartError::Io(cause) if files::is_lack_of_resources(cause)) => {
+            Exit::NotStarted
+        }
         Some(limitation) => {
             write_limitation(folder, &limitation);
             Exit::NotStarted

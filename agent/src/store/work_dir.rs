@@ -255,6 +255,17 @@ impl Paths {
         }
     }
 
+    /// The deepest directory above a sandbox or a shim's folder whose name and content no task chooses.
+    pub(crate) fn agent_directory_above(&self, path: &Path) -> Option<PathBuf> {
+        let relative = path.strip_prefix(&self.root).ok()?;
+        // `slaves/AGENT/frameworks/FRAMEWORK/executors`, or `meta/tasks`.
+        let depth = if relative.starts_with("slaves") { 5 } else { 2 };
+        Some(
+            self.root
+                .join(relative.parent()?.iter().take(depth).collect::<PathBuf>()),
+        )
+    }
+
     /// The sandbox of one launch, or of an executor.
     pub(crate) fn sandbox(
         &self,

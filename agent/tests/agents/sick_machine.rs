@@ -148,3 +148,18 @@ async fn a_shim_that_cannot_copy_output_for_a_while_kills_nothing() {
     let output = std::fs::read_to_string(agent.sandbox("t").join("stdout")).expect("a file");
     assert_eq!(output.lines().count(), 50_000);
 }
+
+#[tokio::test]
+async fn a_directory_that_takes_no_sandbox_is_a_fault_until_it_does() {
+    let task = WaitingTask::start(0).await;
+    let WaitingTask { master, agent, .. } = &task;
+    let has_faults = |names: &[&str]| master.with(|memory| memory.faults == names);
+    let [slaves, aside] = ["slaves", "aside"].map(|it| agent.work_dir().join(it));
+    std::fs::rename(&slaves, &aside).expect("it is there");
+    std::fs::write(&slaves, "").expect("a writable disk");
+    let dropped = master.launch("dropped", "true");
+    master.wait_for("dropped", dropped, "TASK_DROPPED").await;
+    until_true("the fault", || has_faults(&["disk-failing"])).await;
+    std::fs::remove_file(&slaves).expect("a file");
+    until_true("no fault", || has_faults(&[])).await;
+}

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 const HEAD_BYTES_MAX: usize = 400 << 10;
-const HEADERS_MAX: usize = 256;
+const HEADERS_MAX: usize = 1024;
 
 /// The part of a response that a check reads.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,7 +23,9 @@ pub(super) async fn get(stream: TcpStream, url: &Url, host: &str) -> anyhow::Res
     // `Url` has percent-encoded all blanks and line breaks.
     let query = url.query().map(|it| format!("?{it}")).unwrap_or_default();
     let path = url.path();
-    let request = format!("GET {path}{query} HTTP/1.1\r\nhost: {host}\r\naccept: */*\r\n\r\n");
+    let request = format!(
+        "GET {path}{query} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: regency\r\nAccept: */*\r\n\r\n"
+    );
     match url.scheme() {
         "http" => exchange(stream, &request).await,
         "https" => {
@@ -73,7 +75,7 @@ async fn exchange(
 /// Parses the final response, once its head is complete. Interim responses are removed.
 fn take_head(received: &mut Vec<u8>) -> Result<Option<ResponseHead>, httparse::Error> {
     loop {
-        let mut headers = [EMPTY_HEADER; HEADERS_MAX];
+        let mut headers = vec![EMPTY_HEADER; HEADERS_MAX];
         let mut response = Response::new(&mut headers);
         let parsed = ParserConfig::default()
             .allow_multiple_spaces_in_response_status_delimiters(true)

@@ -13,7 +13,8 @@ use tokio::net::TcpStream;
 use super::docker_network::ContainerNetwork;
 use super::http;
 
-const REDIRECTS_MAX: usize = 10;
+/// The default of `--max-redirs` in curl(1).
+const REDIRECTS_MAX: usize = 50;
 
 /// A check tries loopback in the network of its task. An external one then tries the address that others use: that of
 /// the container if it has a network, or else the agent's host name.

@@ -35,6 +35,8 @@ pub(crate) enum SetupError {
     /// The shim did not read its spec.
     #[error("its process does not listen")]
     Send(#[source] io::Error),
+    #[error("the task's process did not start")]
+    NotReady(#[source] anyhow::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -57,7 +59,11 @@ impl SetupError {
             | Self::Spawn { source, .. }
             | Self::Send(source)
             | Self::Io(source) => Some(source),
-            Self::Volume(_) | Self::Spec(_) | Self::Isolation(_) | Self::Encode(_) => None,
+            Self::Volume(_)
+            | Self::Spec(_)
+            | Self::Isolation(_)
+            | Self::Encode(_)
+            | Self::NotReady(_) => None,
         }
     }
 

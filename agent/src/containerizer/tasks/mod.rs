@@ -209,7 +209,7 @@ impl Tasks {
                     TaskEvent::Prepared(id, prepared_shim, process)
                 }
                 Err(error) => {
-                    context.self_test.run_after(&error).await;
+                    context.self_test.run_after(&error, &context.paths).await;
                     TaskEvent::Input(Input::LaunchFailed(id, format!("{error:#}")))
                 }
             };
@@ -506,8 +506,10 @@ async fn watch(
     } else {
         end.termination
     };
-    if exit == Exit::NotStarted {
-        context.self_test.run_now().await;
+    match (exit, &limitation) {
+        (Exit::NotStarted, None) => context.self_test.run_after_lost_shim().await,
+        (Exit::NotStarted, Some(_)) => context.self_test.run_now().await,
+        _ => {}
     }
     report(Input::Ended(id, exit, limitation)).await;
 }

@@ -11,7 +11,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
 use regency_agent_core::{ContainerId, LaunchId};
 use regency_wire::upstreams::BoundUpstreams;
 use tokio::sync::oneshot;
@@ -254,8 +253,7 @@ impl Preparer {
         let _permit = self.begin_local_work(id).await;
         let start = move |context: &LaunchContext| launcher::start(context, &folder, &spec);
         let shim = retry_on_full_disk(&self.context, start).await?;
-        let readiness = shim.ready().await;
-        readiness.context("the task's process did not start")
+        Ok(shim.ready().await.map_err(SetupError::NotReady)?)
     }
 }
 

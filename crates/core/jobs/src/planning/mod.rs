@@ -7,7 +7,7 @@
 mod bidding;
 mod recording;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use regency_planner::{ActiveRun, Demand, FailedAgents, Owner, RunDemands, Shape};
@@ -203,24 +203,15 @@ pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime
         may_preempt: !run.is_preempted,
         failed_on: FailedAgents {
             last: agent_to_avoid(run),
-            before_command: agents_of_failed_launches(run),
+            before_command: run
+                .agents_of_failed_launches
+                .iter()
+                .map(String::as_str)
+                .collect(),
         },
         record_bytes: run.reserved_bytes,
         ..Demand::default()
     }
-}
-
-/// The agents on which an attempt has failed before its command, and none has succeeded since.
-fn agents_of_failed_launches(run: &Run) -> BTreeSet<&str> {
-    let mut agents = BTreeSet::new();
-    for attempt in run.first_failure.iter().chain(&run.recent_attempts) {
-        match (attempt.agent.as_deref(), attempt.outcome) {
-            (Some(agent), Outcome::Failed) if attempt.started.is_none() => agents.insert(agent),
-            (Some(agent), Outcome::Succeeded) => agents.remove(agent),
-            _ => false,
-        };
-    }
-    agents
 }
 
 /// The agent on which the last attempt has failed, while a retry is pending. That retry prefers other agents.

@@ -8,6 +8,7 @@ mod clusters;
 mod late_reports;
 mod orphans;
 mod outputs;
+mod placement;
 mod pools;
 mod requests;
 mod restore;

@@ -5,8 +5,10 @@
 //! miss comes closest to fitting. A *horizon* is the time at which room is counted: `Soon` is after pending kills and
 //! the return of offers, and `AfterJobs` is after all running tasks of jobs have ended too.
 
+use std::collections::BTreeSet;
+
 use regency_resources::Resources;
-use regency_workload::explain::nearest_miss;
+use regency_workload::explain::{agent_count_with_verb, nearest_miss};
 use regency_workload::fit::Mismatch;
 
 use crate::cause::Cause;
@@ -49,11 +51,28 @@ impl<'a> Cluster<'a> {
             .iter()
             .map(|(mismatch, node, _)| (mismatch.clone(), node.host))
             .collect();
-        nearest_miss(
+        let nearest = nearest_miss(
             &shape.needs.demand,
             shape.amounts_with_new_volumes(),
             &mismatches_with_hosts,
-        )
+        );
+        match self.describe_unfit_agents() {
+            Some(unfit) if misses.is_empty() => unfit,
+            Some(unfit) => format!("{nearest}; {unfit}"),
+            None => nearest,
+        }
+    }
+
+    /// The agents that are left out for their faults, if there are any.
+    fn describe_unfit_agents(&self) -> Option<String> {
+        let agents = self.state.agents().filter(|it| it.is_active());
+        let unfit: Vec<_> = agents
+            .filter(|it| it.spec.faults().next().is_some())
+            .collect();
+        let faults: BTreeSet<&str> = unfit.iter().flat_map(|it| it.spec.faults()).collect();
+        let agents_are = agent_count_with_verb(unfit.len(), "is", "are");
+        (!unfit.is_empty())
+            .then(|| format!("{agents_are} unfit: {}", Vec::from_iter(faults).join(", ")))
     }
 
     /// Says where the volumes are that an instance must return to, and why it cannot. `None` without such volumes.

@@ -84,6 +84,27 @@ fn unique_hosts_do_not_stop_an_upgrade_and_an_idle_engine_wants_no_offers() {
 }
 
 #[test]
+fn the_queue_names_the_faults_of_unfit_agents() {
+    let mut scene = Fixture::new(&["a"]);
+    let agent = scene.state.agents().next().unwrap().clone();
+    let mut spec = agent.spec.clone();
+    spec.set_faults(&["no-processes".to_owned()]);
+    scene.commit(Command::ReregisterAgent(regency_state::ReregisterAgent {
+        agent: agent.id.clone(),
+        epoch: agent.epoch,
+        boot: agent.boot,
+        spec,
+    }));
+    scene.put("web", app(json!({})));
+    scene.settle();
+    let reason = scene.reason().to_string();
+    assert!(
+        reason.contains("1 agent is unfit: no-processes"),
+        "{reason}"
+    );
+}
+
+#[test]
 fn the_queue_names_the_nearest_miss() {
     for (fields, reason) in [
         (
