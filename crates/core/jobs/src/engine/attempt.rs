@@ -82,6 +82,15 @@ impl AttemptJudge<'_> {
         self.inputs.catalog.task_of(self.run, attempt)
     }
 
+    /// Whether an attempt that has ended was killed before its command could begin.
+    pub(super) fn was_killed_during_launch(&self, attempt: &ActiveAttempt) -> bool {
+        let task = self
+            .task_of(attempt)
+            .or_else(|| self.completed_task(attempt));
+        let status = task.map(|it| decode_status(&it.status));
+        has_reason(status.as_ref(), Reason::TaskKilledDuringLaunch)
+    }
+
     /// Adds to `run` the *outputs* of a successful attempt: the variables that it wrote for later runs.
     /// If they are invalid, `ended` becomes a failure.
     pub(super) fn collect_outputs_or_fail(

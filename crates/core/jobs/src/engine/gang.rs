@@ -15,6 +15,8 @@ use crate::run::{
     ActiveAttempt, DRAINED_MESSAGE, EndedAttempt, GangAbort, IndexSet, Outcome, PendingRetry, Run,
 };
 
+const NEVER_STARTED_MESSAGE: &str = "never started";
+
 /// Records the end of one member. A member that did not succeed aborts the gang, and its index stays in
 /// `run.pending` until all members have ended.
 pub(super) fn record_member_end(
@@ -23,6 +25,9 @@ pub(super) fn record_member_end(
     attempt: &ActiveAttempt,
     verdict: Verdict,
 ) {
+    if matches!(verdict, Verdict::Ended(_)) && !judge.was_killed_during_launch(attempt) {
+        forbid_second_start(judge, run);
+    }
     let keeps_earlier_abort = run
         .gang_abort
         .as_ref()
@@ -37,7 +42,12 @@ pub(super) fn record_member_end(
             return;
         }
         Verdict::NeverRan => GangAbort {
-            cause: judge.ended_attempt(attempt, None, Outcome::Lost, "never started"),
+            cause: judge.ended_attempt(
+                attempt,
+                judge.task_of(attempt).map(AsRef::as_ref),
+                Outcome::Lost,
+                NEVER_STARTED_MESSAGE,
+            ),
             uses_no_retry: true,
         },
         Verdict::Abandoned(ended) => GangAbort {
@@ -58,6 +68,15 @@ pub(super) fn record_member_end(
     run.pending.insert(attempt.index);
     if !keeps_earlier_abort {
         run.gang_abort = Some(new_abort);
+    }
+}
+
+/// For a gang of which a member may have run. If it must not run twice, a member that never started is then a failure.
+fn forbid_second_start(judge: &AttemptJudge<'_>, run: &mut Run) {
+    if let Some(abort) = &mut run.gang_abort
+        && abort.cause.message == NEVER_STARTED_MESSAGE
+    {
+        abort.uses_no_retry &= judge.spec.is_repeatable();
     }
 }
 
@@ -111,6 +130,10 @@ pub(super) fn advance(judge: &AttemptJudge<'_>, run: &mut Run) -> Option<Cluster
 
 /// Ends the abort, if one is in progress: schedules the next attempt of all members, or fails them.
 fn conclude_abort(judge: &AttemptJudge<'_>, run: &mut Run) {
+    let has_succeeded_member = run.n_waiting() < run.count;
+    if has_succeeded_member {
+        forbid_second_start(judge, run);
+    }
     let Some(abort) = run.gang_abort.take() else {
         return;
     };
