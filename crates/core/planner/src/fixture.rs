@@ -571,7 +571,7 @@ impl Site {
                 before_command: work
                     .failed_to_launch_on
                     .iter()
-                    .map(AgentId::as_str)
+                    .map(|it| (it.as_str(), 1))
                     .collect(),
             },
             restart: RestartNeeds {

@@ -4,7 +4,7 @@
 //! adds and removes; the agents outside such groups are *permanent*.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BinaryHeap};
 
 use regency_workload::fit::Mismatch;
 
@@ -16,22 +16,23 @@ use crate::shape::Shape;
 pub struct FailedAgents<'a> {
     /// That of the last failure.
     pub last: Option<&'a str>,
-    /// Those on which it failed before its command began. They may lack something that it needs, such as a share.
-    pub before_command: BTreeSet<&'a str>,
+    /// Those on which it fails before its command begins, each with how often in a row. They may lack something that it
+    /// needs, such as a share.
+    pub before_command: BTreeMap<&'a str, u32>,
 }
 
 impl FailedAgents<'_> {
     pub(crate) const NONE: &'static FailedAgents<'static> = &FailedAgents {
         last: None,
-        before_command: BTreeSet::new(),
+        before_command: BTreeMap::new(),
     };
 }
 
 /// The rank of a node for one task. The fields are compared in order, and the lowest rank is best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeRank {
-    /// The same app or run has failed on the node before its command began.
-    has_failed_to_launch_here: bool,
+    /// How often in a row the same app or run has failed on the node before its command began.
+    n_failed_launches: u32,
     /// With `hostname:GROUP_BY`, the number of the app's instances on the node. With GROUP_BY on
     /// another field, such as the rack, 1 if the node's rack has an instance and otherwise 0: the
     /// constraint only balances racks that have one, so the ranking must prefer empty racks.
@@ -73,7 +74,11 @@ impl NodeRank {
         let n_tasks = node.n_tasks() + n_unbooked;
         let n_app_instances = shape.n_instances_on(&node.agent.id);
         Self {
-            has_failed_to_launch_here: failed_on.before_command.contains(node.agent.id.as_str()),
+            n_failed_launches: failed_on
+                .before_command
+                .get(node.agent.id.as_str())
+                .copied()
+                .unwrap_or(0),
             group_by_crowding: if shape.is_spread_over_hosts() {
                 n_app_instances
             } else {

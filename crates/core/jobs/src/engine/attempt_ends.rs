@@ -27,7 +27,7 @@ impl RunUpdate {
             if let Verdict::Ended(ended) = &mut verdict {
                 judge.time_out_if_past_deadline(&attempt, ended);
                 judge.collect_outputs_or_fail(&attempt, ended, &mut self.run);
-                self.run.record_failed_launch(ended);
+                self.run.record_launch_result(ended);
             }
             if let Some(stop) = &mut self.run.stop_request
                 && judge.confirms_stop(&attempt, &verdict)

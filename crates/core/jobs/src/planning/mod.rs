@@ -203,11 +203,7 @@ pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime
         may_preempt: !run.is_preempted,
         failed_on: FailedAgents {
             last: agent_to_avoid(run),
-            before_command: run
-                .agents_of_failed_launches
-                .iter()
-                .map(String::as_str)
-                .collect(),
+            before_command: run.failed_launches_by_agent(),
         },
         record_bytes: run.reserved_bytes,
         ..Demand::default()

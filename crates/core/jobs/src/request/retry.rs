@@ -298,7 +298,7 @@ fn may_be_running(run: &Run) -> bool {
 /// Makes the failed indexes of a run pending again, or all of its indexes if the whole run must be repeated.
 fn reopen_indexes(run: &mut Run, n_indexes: u32, follows_failure: bool) {
     run.pending.append(&mut run.failed);
-    run.agents_of_failed_launches.clear();
+    run.failed_launches.clear();
     let is_resized = run.count != n_indexes;
     // A follower may get other inputs from the retried run, so even its successful tasks are repeated. So are those of
     // a run with no failed or pending index, which would otherwise have nothing to launch.

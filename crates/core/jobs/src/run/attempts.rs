@@ -212,27 +212,6 @@ impl Run {
         self.recent_attempts.push(ended);
     }
 
-    /// Notes the agent of an attempt that has failed before its command. A later success does not clear that, since it
-    /// may have begun earlier.
-    pub(crate) fn record_failed_launch(&mut self, ended: &EndedAttempt) {
-        let has_failed_to_launch = ended.outcome == Outcome::Failed && ended.started.is_none();
-        let Some(agent) = ended.agent.as_ref().filter(|_| has_failed_to_launch) else {
-            return;
-        };
-        let n_max = self.n_agents_of_failed_launches_max();
-        let agents = &mut self.agents_of_failed_launches;
-        agents.retain(|it| it != agent);
-        agents.push(agent.clone());
-        if agents.len() > n_max {
-            agents.remove(0);
-        }
-    }
-
-    /// Each takes space in the store, and a single task meets few agents.
-    pub(super) const fn n_agents_of_failed_launches_max(&self) -> usize {
-        if self.count > 1 { 8 } else { 2 }
-    }
-
     /// The attempt whose stderr is kept: the first failure that was not retried, or else the last
     /// failure.
     pub(crate) fn reported_failure(&self) -> Option<&EndedAttempt> {

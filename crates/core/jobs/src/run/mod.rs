@@ -8,6 +8,7 @@
 //! starts a workflow, and a *backfill* is a user's request to run past due times.
 
 mod attempts;
+mod failed_launches;
 mod indexes;
 mod pools;
 mod reservation;
@@ -121,9 +122,9 @@ pub(crate) struct Run {
     /// The other attempts that ended last.
     #[serde(rename = "recent", skip_serializing_if = "is_default")]
     pub(crate) recent_attempts: Vec<EndedAttempt>,
-    /// The agents on which an attempt has failed before its command, the latest last. They rank last for it.
-    #[serde(rename = "no_launch_on", skip_serializing_if = "is_default")]
-    pub(crate) agents_of_failed_launches: Vec<String>,
+    /// By agent, the latest last.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) failed_launches: Vec<failed_launches::FailedLaunches>,
     /// The end that it will have when its tasks are killed.
     #[serde(rename = "stop", skip_serializing_if = "is_default")]
     pub(crate) stop_request: Option<StopRequest>,

@@ -22,8 +22,8 @@ const ACTIVE_ATTEMPT_BYTES: usize = 200;
 pub(super) const ENDED_BYTES: usize = 280 + MESSAGE_BYTES_MAX;
 /// One attempt that was killed by the drain of its agent, and so has a known message.
 const DRAINED_ATTEMPT_BYTES: usize = 280 + DRAINED_MESSAGE.len();
-/// The id of one agent in a list.
-const AGENT_BYTES: usize = 60;
+/// The failed launches on one agent.
+const FAILED_LAUNCHES_BYTES: usize = 100;
 /// One index that waits for the start time of its next attempt.
 const RETRY_BYTES: usize = 60;
 /// The id under which another cluster has placed the run in this one.
@@ -128,7 +128,7 @@ impl Run {
             // The running attempts, the recently ended ones, the first failure, and the agents of failed launches.
             n_slots as usize * ACTIVE_ATTEMPT_BYTES
                 + (RECENT_MAX + 1) * ENDED_BYTES
-                + self.n_agents_of_failed_launches_max() * AGENT_BYTES
+                + self.n_agents_of_failed_launches_max() * FAILED_LAUNCHES_BYTES
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests of the choice of agents for the attempts of a run.
+//! Tests of the choice of agents for the attempts of a run, and of launches that fail.
 
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::task_status::Reason;
@@ -22,5 +22,32 @@ fn an_array_avoids_the_agent_of_a_failed_launch_however_many_commands_fail() {
     for _ in 0..10 {
         assert_ne!(jobs.tasks()[0].agent, task.agent);
         jobs.exit(1);
+    }
+}
+
+#[test]
+fn a_gang_without_retries_starts_again_after_a_drop_only_if_no_member_has_run() {
+    use TaskState::{Dropped, Finished, Killed};
+    let during_launch = Some(Reason::TaskKilledDuringLaunch);
+    for (ends, n_launches) in [
+        ([(Dropped, None), (Dropped, None)], 4),
+        ([(Dropped, None), (Killed, during_launch)], 4),
+        ([(Dropped, None), (Killed, None)], 2),
+        ([(Dropped, None), (Finished, None)], 2),
+        ([(Finished, None), (Dropped, None)], 2),
+    ] {
+        let mut jobs = Jobs::new(&[job("gang", json!({"gang": 2}))]);
+        jobs.submit("gang");
+        jobs.settle();
+        for (task, (state, reason)) in jobs.tasks().iter().zip(ends) {
+            let status = TaskStatus {
+                reason: reason.map(Into::into),
+                ..TaskStatus::default()
+            };
+            jobs.cluster.report_status(task, state, &status);
+            jobs.settle();
+        }
+        jobs.pass(10);
+        assert_eq!(jobs.runs("gang")[0].launches, n_launches, "{ends:?}");
     }
 }

@@ -28,25 +28,47 @@ struct Backoff {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct FailureAgents {
     last: Option<AgentId>,
-    /// Those whose last failure came before the command.
-    before_command: BTreeSet<AgentId>,
+    /// The failures in a row that came before the command.
+    before_command: BTreeMap<AgentId, FailedLaunches>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct FailedLaunches {
+    count: u32,
+    /// When the last was seen. Instances that were launched before then have met the same cause.
+    last_at: ClusterTime,
 }
 
 impl FailureAgents {
-    fn add(&mut self, instance: &Instance) {
+    /// Notes the result of a launch, if it is known.
+    fn record_launch(&mut self, instance: &Instance, now: ClusterTime) {
         let agent = &instance.task.agent;
-        self.last = Some(agent.clone());
-        if instance.has_failed_to_launch() {
-            self.before_command.insert(agent.clone());
-        } else {
+        let earlier = self.before_command.get(agent);
+        if earlier.is_some_and(|it| instance.task.launched <= it.last_at) {
+            return;
+        }
+        if instance.time_of_state(TaskState::Running).is_some() {
             self.before_command.remove(agent);
+        } else if instance.has_failed() && instance.has_failed_to_launch() {
+            let count = earlier.map_or(1, |it| it.count.saturating_add(1));
+            self.before_command.insert(
+                agent.clone(),
+                FailedLaunches {
+                    count,
+                    last_at: now,
+                },
+            );
         }
     }
 
     pub(super) fn for_planner(&self) -> FailedAgents<'_> {
+        // One failure, such as of a download, must not cost an app its spread over the agents.
+        let repeated = self.before_command.iter().filter(|(_, it)| it.count > 1);
         FailedAgents {
             last: self.last.as_ref().map(AgentId::as_str),
-            before_command: self.before_command.iter().map(AgentId::as_str).collect(),
+            before_command: repeated
+                .map(|(agent, it)| (agent.as_str(), it.count))
+                .collect(),
         }
     }
 }
@@ -87,6 +109,22 @@ impl Backoffs {
                 service.counts().live_and_reachable < service.instances.len();
             if may_have_ended_instances {
                 self.count_ended_instances(service, now);
+            }
+            self.record_launches(service, now);
+        }
+    }
+
+    fn record_launches(&mut self, service: &Service, now: ClusterTime) {
+        let of_app = self
+            .delays
+            .range_mut((service.id.clone(), Version::default())..);
+        for ((_, config), backoff) in of_app.take_while(|((id, _), _)| *id == service.id) {
+            for instance in service
+                .instances
+                .values()
+                .filter(|it| it.labels.config == *config)
+            {
+                backoff.agents.record_launch(instance, now);
             }
         }
     }
@@ -132,7 +170,7 @@ impl Backoffs {
             // Also for an instance that was counted before: its message may arrive later than its state.
             if let Some(backoff) = self.delays.get_mut(&key(definition)) {
                 backoff.last_cause = describe(instance.state(), &instance.cause_of_end());
-                backoff.agents.add(instance);
+                backoff.agents.last = Some(instance.task.agent.clone());
             }
         }
     }

@@ -40,26 +40,30 @@ fn groups_stay_even_when_scaling_up_and_down() {
 }
 
 #[test]
-fn only_a_failure_before_the_command_sends_an_instance_to_a_fuller_agent() {
+fn only_repeated_failures_before_the_command_send_an_instance_to_a_fuller_agent() {
     use regency_wire::v1::{TaskStatus, task_status::Reason};
-    for (reason, expected) in [
-        (Some(Reason::ContainerLaunchFailed.into()), "bb"),
-        (None, "ab"),
+    let before_command = Some(Reason::ContainerLaunchFailed.into());
+    for (reason, n_failures, expected) in [
+        (before_command, 2, "bb"),
+        (before_command, 1, "ab"),
+        (None, 2, "ab"),
     ] {
         let mut scene = Fixture::new(&["a", "b"]);
         scene.put("web", app(json!({"instances": 2})));
-        scene.settle();
-        let mut tasks = scene.tasks("web").into_iter();
-        let task = tasks
-            .find(|it| scene.state.agent(&it.agent).unwrap().spec.hostname == "a")
-            .unwrap();
-        let status = TaskStatus {
-            reason,
-            ..TaskStatus::default()
-        };
-        scene.report_status(&task, TaskState::Failed, &status);
-        scene.settle();
-        scene.pass(5_000);
+        for _ in 0..n_failures {
+            scene.run();
+            let mut tasks = scene.tasks("web").into_iter();
+            let task = tasks
+                .find(|it| scene.state.agent(&it.agent).unwrap().spec.hostname == "a")
+                .unwrap();
+            let status = TaskStatus {
+                reason,
+                ..TaskStatus::default()
+            };
+            scene.report_status(&task, TaskState::Failed, &status);
+            scene.run();
+            scene.pass(5_000);
+        }
         scene.settle();
         assert_eq!(racks(&scene), expected);
     }
