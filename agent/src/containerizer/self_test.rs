@@ -177,6 +177,11 @@ fn lack_of_descriptors(n_launches: usize) -> Option<String> {
     Some(format!("cannot open files: {}", pipes.err()?))
 }
 
+/// The one part of the test that is cheap enough to follow each failed check.
+pub(crate) fn lacks_processes() -> bool {
+    lack_of_processes(1).is_some()
+}
+
 /// Threads count against the same limits as processes (clone(2), EAGAIN), and cost less.
 fn lack_of_processes(n_launches: usize) -> Option<String> {
     let gate = RwLock::new(());

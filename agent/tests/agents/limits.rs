@@ -12,7 +12,7 @@ use crate::common::executor_client::{subscribe, task};
 use crate::common::master::Master;
 use regency_testkit::Latch;
 use regency_testkit::prerequisites::not_checked;
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::until_true;
 use regency_wire::v1::executor::call::Subscribe;
 use regency_wire::v1::executor::event::Type;
 use regency_wire::{ContentType, v1};
@@ -277,23 +277,29 @@ async fn a_launch_that_cannot_be_limited_fails_and_the_agent_goes_on() {
     let (master, agent) = groups.pair();
     let first = master.launch("first", "true");
     master.wait_for("first", first, "TASK_FINISHED").await;
-    let memory = groups.agent_cgroup("memory");
-    until("the groups of the first are removed", || async {
-        fs::remove_dir(&memory).ok()
-    })
-    .await;
-    let refused = master.launch("refused", "true");
+    // The kernel then refuses any child, or a higher quota in it.
+    let cpu = groups.agent_cgroup("cpu");
+    let (file, restricted, free) = match TestCgroups::is_unified() {
+        true => ("cgroup.max.descendants", "0", "max"),
+        false => ("cpu.cfs_quota_us", "10000", "-1"),
+    };
+    fs::write(cpu.join(file), restricted).expect(file);
+    let mut refused = given("refused", "true", vec![resource("cpus", 1.0)]);
+    refused
+        .limits
+        .insert("cpus".to_owned(), v1::value::Scalar { value: 1.0 });
+    let refused = master.launch_info(refused);
     let statuses = master.wait_for("refused", refused, "TASK_FAILED").await;
     let message = statuses[statuses.len() - 1]
         .message
         .clone()
         .unwrap_or_default();
     assert!(
-        message.contains(memory.to_str().expect("readable")),
+        message.contains(cpu.to_str().expect("readable")),
         "{message}"
     );
-    assert!(message.contains("No such file"), "{message}");
-    fs::create_dir(&memory).expect("as before");
+    assert!(message.contains("os error"), "{message}");
+    fs::write(cpu.join(file), free).expect(file);
     let last = master.launch("last", "true");
     master.wait_for("last", last, "TASK_FINISHED").await;
     drop(agent);
@@ -402,4 +408,19 @@ async fn the_tasks_of_an_executor_that_needs_too_much_memory_fail_with_that_reas
     latch.release();
     let updates = master.wait_for("t", generation, "TASK_FAILED").await;
     exceeded(updates.last().expect("an update"));
+}
+
+#[tokio::test]
+async fn control_groups_that_were_removed_while_empty_are_created_again() {
+    let Some(cgroups) = TestCgroups::new("removed") else {
+        return;
+    };
+    let (master, _agent) = cgroups.pair();
+    until_true("the agent is attached", || {
+        master.with(|memory| !memory.attaches.is_empty())
+    })
+    .await;
+    remove(&cgroups.hierarchy("memory").join(&cgroups.root)).expect("they are empty");
+    let generation = master.launch("t", "true");
+    master.wait_for("t", generation, "TASK_FINISHED").await;
 }

@@ -32,6 +32,7 @@ use tokio::time::error::Elapsed;
 
 use crate::containerizer::docker;
 use crate::containerizer::launcher::{LaunchContext, ShimFolder};
+use crate::containerizer::self_test;
 use crate::containerizer::tasks::{TaskEvent, check_spec};
 use crate::metrics;
 use crate::os::files;
@@ -254,10 +255,10 @@ impl PreparedCheck {
             self.command_spec.as_ref(),
         );
         let outcome = tokio::time::timeout(self.plan.timeout, probing).await;
-        if let Ok(Err(error)) = &outcome
-            && self.is_agent_at_fault(error).await
+        if let Ok(result) = &outcome
+            && self.is_agent_at_fault(result).await
         {
-            tracing::info!(launch = %id, error = format!("{error:#}"), "check ignored: the agent cannot make it");
+            tracing::info!(launch = %id, ?result, "check ignored: the agent cannot make it");
             count_probe(self.kind, None);
             return None;
         }
@@ -289,10 +290,17 @@ impl PreparedCheck {
     }
 
     /// Whether a probe could not begin, and the agent's own test fails too. The task may be what lacks resources.
-    async fn is_agent_at_fault(&self, error: &anyhow::Error) -> bool {
-        let lacks_resources = files::io_causes(error).any(files::is_lack_of_resources);
+    async fn is_agent_at_fault(&self, result: &anyhow::Result<ProbeResult>) -> bool {
         let is_command = matches!(self.plan.probe, Probe::Command(_));
-        if !is_command && !lacks_resources {
+        let may_not_have_begun = match result {
+            Err(error) => is_command || files::io_causes(error).any(files::is_lack_of_resources),
+            // A shell that cannot fork exits like a command that fails.
+            Ok(ProbeResult::Exited(1..)) => {
+                self.context.faults.has(Fault::NoProcesses) || self_test::lacks_processes()
+            }
+            Ok(_) => false,
+        };
+        if !may_not_have_begun {
             return false;
         }
         self.context.self_test.run_now().await;

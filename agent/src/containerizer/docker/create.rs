@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context;
+use regency_agent_core::LaunchId;
 use regency_wire::upstreams::BoundUpstreams;
 
 use super::Docker;
@@ -20,6 +21,7 @@ use crate::os::files;
 use crate::shim::docker::info::DaemonInfo;
 use crate::shim::docker::spec::{DockerClient, DockerSpec};
 use crate::shim::protocol::constants::{CONTAINER_FILE, INSPECTED_FILE};
+use crate::state::steps::StepKind;
 use crate::store::format_version::Version;
 
 /// In the folder of a shim: the secret variables of its container.
@@ -56,13 +58,14 @@ pub(crate) struct DockerLaunch {
 /// Why no container was created, for the message of the task's terminal status.
 pub(crate) async fn create(
     context: &LaunchContext,
+    id: &LaunchId,
     folder: &ShimFolder,
     launch: DockerLaunch,
     upstreams: &BoundUpstreams,
 ) -> anyhow::Result<DockerSpec> {
     let docker = context.docker.as_deref();
     let docker = docker.context("start the agent with --containerizers=docker,mesos")?;
-    let creation = create_when_reachable(context, docker, folder.path(), &launch, upstreams);
+    let creation = create_when_reachable(context, id, docker, folder.path(), &launch, upstreams);
     let result = tokio::time::timeout(docker.pull_timeout, creation).await;
     let container = result.with_context(|| {
         let limit = humantime::format_duration(docker.pull_timeout);
@@ -90,6 +93,7 @@ pub(crate) async fn create(
 /// daemon may have caused, waits for the daemon and tries again.
 async fn create_when_reachable(
     context: &LaunchContext,
+    id: &LaunchId,
     docker: &Docker,
     folder: &Path,
     launch: &DockerLaunch,
@@ -98,7 +102,7 @@ async fn create_when_reachable(
     let client = &docker.client;
     let mut is_first_attempt = true;
     loop {
-        let error = match pull_and_create(context, docker, folder, launch, upstreams).await {
+        let error = match pull_and_create(context, id, docker, folder, launch, upstreams).await {
             Ok(container) => return Ok(container),
             Err(error) => error,
         };
@@ -126,12 +130,16 @@ async fn create_when_reachable(
 
 async fn pull_and_create(
     context: &LaunchContext,
+    id: &LaunchId,
     docker: &Docker,
     folder: &Path,
     launch: &DockerLaunch,
     upstreams: &BoundUpstreams,
 ) -> anyhow::Result<String> {
+    let pull = context.steps.begin(StepKind::Fetch, id);
     pull_if_needed(context, docker, folder, launch).await?;
+    drop(pull);
+    let _creation = context.steps.begin(StepKind::Prepare, id);
     let client = &docker.client;
     let arguments = &launch.arguments;
     let daemon = DaemonInfo::query(client).await?;

@@ -263,6 +263,33 @@ impl Cgroup {
         Ok(cgroup)
     }
 
+    /// Creates the cgroup and its ancestors again, if somebody has removed them while they were empty.
+    ///
+    /// # Errors
+    /// When they cannot be created.
+    pub(super) fn restore(&self) -> anyhow::Result<()> {
+        let missing = self
+            .all()
+            .find(|group| matches!(group.path.try_exists(), Ok(false)));
+        let Some(name) = missing.and_then(|group| group.path.file_name()?.to_str()) else {
+            return Ok(());
+        };
+        tracing::warn!(name, "control group was removed; creating it again");
+        let mut parent = self.clone();
+        let Self {
+            cpu,
+            cpuacct,
+            memory,
+            pids,
+            freezer,
+        } = &mut parent;
+        for group in [cpu, cpuacct, memory, pids, freezer].into_iter().flatten() {
+            group.path.pop();
+        }
+        parent.restore()?;
+        parent.create_child(name).map(drop)
+    }
+
     /// Returns the directory through which all processes of the cgroup can be killed together, if there is one.
     pub(super) fn kill_directory(&self) -> Option<&CgroupDir> {
         let unified = self.all().find(|group| group.unified);

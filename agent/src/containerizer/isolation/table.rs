@@ -166,6 +166,7 @@ impl CgroupTable {
                     entry.cgroup = CgroupState::Absent;
                     return Ok(None);
                 };
+                agent_cgroup.restore()?;
                 let cgroup = agent_cgroup.create_child(name)?;
                 entry.cgroup = CgroupState::Created(cgroup.clone());
                 cgroups_file::write(shim_folder, &cgroup)?;

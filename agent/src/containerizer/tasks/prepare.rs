@@ -190,11 +190,14 @@ impl Preparer {
                     )?;
                     anyhow::Ok(spec)
                 });
-                self.start_shim(id, folder, confined_spec.await??).await
+                let step = self.context.steps.begin(StepKind::Prepare, id);
+                let spec = confined_spec.await??;
+                drop(step);
+                self.start_shim(id, folder, spec).await
             }
             Runnable::Docker(docker_launch, grant) => {
                 let spec = tokio::select! {
-                    result = docker::create(&self.context, &folder, *docker_launch, upstreams) => result?,
+                    result = docker::create(&self.context, id, &folder, *docker_launch, upstreams) => result?,
                     _ = cancellation => anyhow::bail!("the task was killed while its image was pulled"),
                 };
                 // Docker creates the cgroups of this container, so the agent only records its resources.
