@@ -6,6 +6,7 @@ import socket
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from ctypes import c_int
 from typing import NamedTuple, Optional
 
 from harness import seccomp
@@ -86,9 +87,9 @@ class FileCalls:
             if os.readlink(f"{process}/exe") != self.program:
                 return None
             path = "" if path_at is None else read_string(process, held.arguments[path_at])
-            descriptor = AT_FDCWD if descriptor_at is None else held.arguments[descriptor_at] & 0xFFFFFFFF
-            is_from_cwd = descriptor in (AT_FDCWD, AT_FDCWD & 0xFFFFFFFF)
-            base = "/" if path.startswith("/") else os.readlink(process + ("/cwd" if is_from_cwd else f"/fd/{descriptor}"))
+            descriptor = AT_FDCWD if descriptor_at is None else c_int(held.arguments[descriptor_at]).value
+            link = "cwd" if descriptor == AT_FDCWD else f"fd/{descriptor}"
+            base = "/" if path.startswith("/") else os.readlink(f"{process}/{link}")
             # Such a path is another name of an open file.
             if path.startswith("/proc/self/fd/") and name != "readlink":
                 number, _, path = path.removeprefix("/proc/self/fd/").partition("/")

@@ -1,6 +1,6 @@
 """A disk that hangs, for any program: its `fsync` and `fdatasync` wait for as long as a file exists.
 
-Unlike a frozen file system, it leaves nothing behind and keeps no process from being killed. Needs what `seccomp` needs.
+Unlike a frozen file system, it leaves nothing behind and keeps no process from being killed. Needs root.
 """
 
 import os

@@ -65,7 +65,8 @@ def install_filter(numbers: Collection[int]) -> int:
 
 def receive(listener: int) -> HeldCall:
     """Like `answer`, raises FileNotFoundError if a signal has interrupted the call. A restarted call comes again."""
-    cookie, thread, _, number, _, _, *arguments = NOTIF.unpack(fcntl.ioctl(listener, IOCTL_NOTIF_RECV, bytes(NOTIF.size)))
+    notification = fcntl.ioctl(listener, IOCTL_NOTIF_RECV, bytes(NOTIF.size))
+    cookie, thread, _, number, _, _, *arguments = NOTIF.unpack(notification)
     return HeldCall(cookie, thread, number, arguments)
 
 
