@@ -318,9 +318,7 @@ def _black_box_tests() -> list[Step]:
             missing=fuse,
         ),
         replace(
-            test(
-                "chaos-sick-agent", "an agent's disk and pids fail", f"{chaos} --scenario sick-agent --for 80s", 180
-            ),
+            test("chaos-sick-agent", "an agent's disk and pids fail", f"{chaos} --scenario sick-agent --for 80s", 180),
             missing=fuse + has.control_groups(),
         ),
         test(
