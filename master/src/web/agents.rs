@@ -82,7 +82,7 @@ fn state_label(context: &PageContext, agent: &Agent) -> &'static str {
             Some(DrainProgress::Drained) => "drained",
             None if agent.deactivated => "deactivated",
             None if !context.view().is_attached(agent) => "disconnected",
-            None if agent.spec.faults().next().is_some() => "faulty",
+            None if !agent.spec.is_fit() => "faulty",
             None => "active",
         },
     }

@@ -163,7 +163,7 @@ pub fn withhold_reason(agent: &Agent, is_attached: bool) -> Option<WithholdReaso
         Some(WithholdReason::NotAttached)
     } else if agent.suspect_since.is_some() {
         Some(WithholdReason::Silent)
-    } else if agent.spec.faults().next().is_some() {
+    } else if !agent.spec.is_fit() {
         Some(WithholdReason::Faulty)
     } else if agent.awaits_inventory {
         Some(WithholdReason::InventoryDue)

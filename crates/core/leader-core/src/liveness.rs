@@ -99,7 +99,7 @@ pub(crate) fn judge_agents(
         findings.add(&agent.id, judgement, presence.silent_since(now));
         // An agent that this leader has not seen may be one of thousands that attach in turn.
         let is_overdue = !presence.has_had_contact
-            && (presence.silent >= thresholds.grace || agent.spec.faults().next().is_some());
+            && (presence.silent >= thresholds.grace || !agent.spec.is_fit());
         if (presence.left || is_overdue) && presence.silent >= OFFER_GRACE {
             let offers = agent.offers.iter().chain(&agent.inverse_offers);
             findings.offers_to_rescind.extend(offers.copied());

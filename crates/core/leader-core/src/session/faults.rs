@@ -11,7 +11,7 @@ pub(super) fn rescind_offers_if_faulty(
     reported: &AgentSpec,
 ) -> Option<Command> {
     // Below that level the state keeps no faults, and the offers would be made again.
-    if state.feature_level() < FEATURE_LEVEL_ABILITIES || reported.faults().next().is_none() {
+    if state.feature_level() < FEATURE_LEVEL_ABILITIES || reported.is_fit() {
         return None;
     }
     let offers: Vec<_> = state.agent(agent)?.offers.iter().copied().collect();

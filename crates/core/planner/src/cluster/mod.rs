@@ -117,7 +117,7 @@ impl<'a> Cluster<'a> {
     pub fn new(state: &'a State, hosts: &'a Hosts, knowledge: LeaderKnowledge<'_>) -> Self {
         let agents = state
             .agents()
-            .filter(|it| it.is_active() && it.spec.faults().next().is_none());
+            .filter(|it| it.is_active() && it.spec.is_fit());
         let nodes = agents.filter_map(|agent| {
             let host = hosts.get(&agent.id)?;
             // `host` has the agent's properties for placement constraints. One of them names its autoscaling group.

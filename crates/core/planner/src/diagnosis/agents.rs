@@ -66,9 +66,7 @@ impl<'a> Cluster<'a> {
     /// The agents that are left out for their faults, if there are any.
     fn describe_unfit_agents(&self) -> Option<String> {
         let agents = self.state.agents().filter(|it| it.is_active());
-        let unfit: Vec<_> = agents
-            .filter(|it| it.spec.faults().next().is_some())
-            .collect();
+        let unfit: Vec<_> = agents.filter(|it| !it.spec.is_fit()).collect();
         let faults: BTreeSet<&str> = unfit.iter().flat_map(|it| it.spec.faults()).collect();
         let agents_are = agent_count_with_verb(unfit.len(), "is", "are");
         (!unfit.is_empty())

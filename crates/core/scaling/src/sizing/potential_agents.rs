@@ -113,6 +113,7 @@ impl<'a> GroupSizer<'a, '_> {
             .members_in(name)
             .filter_map(|member| member.agent)
             .filter(|agent| agent.is_registered() && agent.evacuation == Some(Evacuation::ScaleIn))
+            .filter(|agent| agent.spec.is_fit())
             // Scheduled maintenance would empty the agent again, so a new machine takes its place.
             .filter(|agent| self.inputs.state.unavailability_of(&agent.spec).is_none());
         let n_below_maximum = (group.max as usize).saturating_sub(self.n_staying(name));

@@ -40,6 +40,12 @@ impl AgentSpec {
         words.filter_map(|word| word.strip_prefix(FAULT_PREFIX))
     }
 
+    /// Whether it has no fault, so that it can run new tasks.
+    #[must_use]
+    pub fn is_fit(&self) -> bool {
+        self.faults().next().is_none()
+    }
+
     /// The one fault that is the leader's verdict: the agent confirms no commands.
     pub const OUTBOX_STALLED: &'static str = "outbox-stalled";
 
