@@ -357,6 +357,26 @@ mod tests {
     }
 
     #[test]
+    fn an_unfit_machine_that_leaves_its_group_is_not_called_back() {
+        assert_seeds_hold(Profile::Sickness, &[1_211]);
+    }
+
+    #[test]
+    fn a_volume_that_an_unfit_agent_cannot_destroy_is_listed() {
+        assert_seeds_hold(Profile::Sickness, &[1_101]);
+    }
+
+    #[test]
+    fn the_empty_volume_of_a_dropped_launch_does_not_displace_data() {
+        assert_seeds_hold(Profile::Sickness, &[4_803, 5_103, 5_765]);
+    }
+
+    #[test]
+    fn the_newer_data_beside_a_restored_app_is_listed() {
+        assert_seeds_hold(Profile::Sickness, &[3_135]);
+    }
+
+    #[test]
     fn a_killed_instance_with_a_unique_constraint_keeps_its_room() {
         assert_seeds_hold(Profile::Contention, &[2_711]);
     }

@@ -49,35 +49,47 @@ pub(crate) fn orphan_message(
     ))
 }
 
-/// A volume that should be destroyed, on an agent that is out of use. Destroying needs an offer, which such an agent
-/// does not make.
+/// A volume that should be destroyed, on an agent that is out of use or unfit. Destroying needs an offer, which such an
+/// agent does not make.
 pub(super) fn undestroyed_message(
     catalog: &Catalog,
     service: &Service,
     wiped: &WipedInstances<'_>,
     rights: &dyn Rights,
 ) -> Option<String> {
-    let volume_set = service.idle_volumes().find(|volume_set| {
-        let agent = catalog.state.agent(&volume_set.agent);
-        let is_agent_out_of_use = agent.is_some_and(|it| !it.is_active());
-        is_agent_out_of_use
-            && service.ownership(volume_set, wiped) == Ownership::ToBeDestroyed
-            && rights.may_view(service.volume_run_as(volume_set).as_ref())
+    let (volume_set, obstacle) = service.idle_volumes().find_map(|volume_set| {
+        let agent = catalog.state.agent(&volume_set.agent)?;
+        let obstacle = if !agent.is_active() {
+            "out of use; bring that back or reactivate it"
+        } else if !agent.spec.is_fit() {
+            "unfit; repair that"
+        } else {
+            return None;
+        };
+        let is_listed = service.ownership(volume_set, wiped) == Ownership::ToBeDestroyed
+            && rights.may_view(service.volume_run_as(volume_set).as_ref());
+        is_listed.then_some((volume_set, obstacle))
     })?;
     Some(format!(
-        "the volume {} of app {} is not destroyed yet, because its agent is out of use; bring that back or reactivate it, or run 'regency agents gone {}'",
+        "the volume {} of app {} is not destroyed yet, because its agent is {obstacle}, or run 'regency agents gone {}'",
         volume_set.describe(),
         service.id,
         volume_set.hostname
     ))
 }
 
-/// The message about the first lost volume of an app or, if it has none, about the loss of the record of which volume
-/// it used last.
+/// The message about the first lost volume of an app or, if it has none, about another reason why it may run on
+/// outdated data.
 pub(super) fn lost_volume_message(service: &Service) -> Option<String> {
     let id = &service.id;
     let Some(lost) = service.ledger.lost.first() else {
-        // No volume is lost. But if the order of their use had to be guessed, the app may run on outdated data.
+        if let Some(newer) = service.ledger.newer_orphans.first() {
+            return Some(format!(
+                "app {id} may run on outdated data: the volume {} on {} is that of a later app with this id; check both, and destroy the spare ones of 'regency volume list'",
+                short_id::task(&newer.instance),
+                newer.hostname
+            ));
+        }
         return service.ledger.is_order_guessed.then(|| format!(
             "app {id} has more volumes than instances, and the record of the one that it used last was lost; check its data, and destroy the spare ones of 'regency volume list'"
         ));

@@ -34,6 +34,9 @@ pub(crate) struct VolumeLedger {
     adopted: BTreeSet<Version>,
     /// The volumes in order of preference: an app with n instances uses the first n.
     volumes: Vec<LedgerEntry>,
+    /// The instances in `volumes` that have never run, so that their volumes are still empty.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unused: BTreeSet<String>,
     /// Orphans that may hold newer data than any stored definition accounts for. They are listed so that their loss is
     /// reported too.
     ///
@@ -41,7 +44,7 @@ pub(crate) struct VolumeLedger {
     /// and created again, and a backup with the first app is then restored. If the app is not defined, there is no
     /// version to compare with, so idle orphans of any age are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    newer_orphans: Vec<LedgerEntry>,
+    pub(crate) newer_orphans: Vec<LedgerEntry>,
     /// Volumes that disappeared although no request destroyed them.
     pub(crate) lost: Vec<LedgerEntry>,
     /// Whether the order of `volumes` is a guess, because no record showed which idle volume was used last.

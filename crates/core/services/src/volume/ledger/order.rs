@@ -33,11 +33,31 @@ impl Service {
         let instances = self.instances.values().map(|it| &**it);
         let mut occupants: Vec<&Instance> = instances.filter(|it| is_occupant(it)).collect();
         let occupant_ids = instance_ids(&occupants, |_| true);
+        let n_listed = ledger.volumes.len();
         self.append_unlisted(ledger, owned_volumes, &occupant_ids, n_wanted);
+        self.record_unused(ledger, n_listed);
         ledger.forget_recovered_losses(owned_volumes, &occupant_ids);
-        // The volume of an abandoned launch is listed like any other, but must not move to the front.
-        occupants.retain(|it| !self.is_abandoned_launch(it));
+        // The volume of an abandoned or dropped launch is listed like any other, but must not move to the front.
+        occupants.retain(|it| !self.is_abandoned_launch(it) && it.task.state != TaskState::Dropped);
         ledger.order_by_use(&occupants, n_wanted);
+    }
+
+    /// Notes which volumes no process has used yet. The entries from `n_listed` on are new in the ledger.
+    fn record_unused(&self, ledger: &mut VolumeLedger, n_listed: usize) {
+        let instances: Vec<&Instance> = self.instances.values().map(|it| &**it).collect();
+        let first_launches = instance_ids(&instances, |it| {
+            let set = self.volumes_of(it.id());
+            set.is_some_and(|set| set.task_id() == it.id().as_str())
+        });
+        let may_have_run = instance_ids(&instances, |it| {
+            !matches!(it.task.state, TaskState::Staging | TaskState::Dropped)
+        });
+        let entries = ledger.volumes.iter().map(|it| &it.instance).enumerate();
+        let unused = entries.filter(|(position, id)| {
+            let is_new = *position >= n_listed && first_launches.contains(id.as_str());
+            (is_new || ledger.unused.contains(*id)) && !may_have_run.contains(id.as_str())
+        });
+        ledger.unused = unused.map(|(_, id)| id.clone()).collect();
     }
 
     /// Appends the `owned_volumes` that the ledger lacks, and notes whether their order is a guess. `occupant_ids`
@@ -143,6 +163,10 @@ impl VolumeLedger {
         // An instance first seen after its end, as after a restore, does not show whether its volume was used last.
         let never_seen_running = instance_ids(occupants, |occupant| {
             occupant.task.is_terminal() && occupant.time_of_state(TaskState::Running).is_none()
+        });
+        // An empty volume that waits for no launch must not keep one with data among the spares.
+        self.volumes.sort_by_key(|it| {
+            self.unused.contains(&it.instance) && !running_or_ended.contains(it.instance.as_str())
         });
         let promotes_doubtful_spare = self
             .spares(n_wanted, running_or_ended.len())
