@@ -199,8 +199,16 @@ impl Disk {
         let mut named = HashSet::from([ROOT]);
         let mut look = vec![ROOT];
         while let Some(number) = look.pop() {
-            if let Some(Node::Dir { now, durable, .. }) = self.nodes.get(&number) {
-                for child in now.values().chain(durable.values()) {
+            if let Some(Node::Dir {
+                durable, pending, ..
+            }) = self.nodes.get(&number)
+            {
+                // A power cut may keep any unsynced name, even one that was removed since.
+                let unsynced = pending.iter().filter_map(|change| match change {
+                    NameChange::Put(_, child) | NameChange::Rename(_, _, child) => Some(child),
+                    NameChange::Remove(_) => None,
+                });
+                for child in durable.values().chain(unsynced) {
                     if named.insert(*child) {
                         look.push(*child);
                     }
@@ -337,6 +345,23 @@ mod tests {
             found.insert(there);
         }
         assert_eq!(found.len(), 2);
+    }
+
+    #[test]
+    fn a_removed_name_that_returns_after_a_kill_and_a_power_cut_has_its_file() {
+        let mut n_returned = 0;
+        for seed in 0..20 {
+            let mut disk = Disk::new(seed, None, IgnoredSyncs::default());
+            let file = disk.add(Node::file());
+            disk.change_names(ROOT, NameChange::Put("a".into(), file));
+            disk.change_names(ROOT, NameChange::Remove("a".into()));
+            disk.forget_unnamed();
+            disk.cut_power();
+            let has_name = disk.child(ROOT, OsStr::new("a")).is_some();
+            assert_eq!(disk.nodes.contains_key(&file), has_name);
+            n_returned += usize::from(has_name);
+        }
+        assert!(n_returned > 0);
     }
 
     #[test]
