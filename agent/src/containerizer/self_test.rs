@@ -1,7 +1,7 @@
 //! The agent's test of itself: whether it can still write, open files, start processes and be reached.
 //!
 //! It runs periodically, and whenever a launch or a probe fails, so that the agent's trouble is not held against a task.
-//! After a failure in a step that is the agent's own, it repeats that step without the task: the *suspicion* says which.
+//! After a failure in a step that is the agent's own, it repeats that step without the task.
 //! A failure in any other step, such as a download, gets only the usual test, so that no task can make its agent unfit.
 
 use std::collections::BTreeMap;
@@ -44,11 +44,11 @@ pub(crate) struct SelfTest {
     request: Notify,
     rounds: watch::Sender<RoundCounts>,
     /// From the launches that have failed since the last round.
-    suspicion: Mutex<Suspicion>,
+    failures: Mutex<LaunchFailures>,
 }
 
 #[derive(Debug, Default)]
-struct Suspicion {
+struct LaunchFailures {
     /// Errors that no task can have caused. They may be over before a test can find them.
     faults: BTreeMap<Fault, String>,
     /// Whether a shim ended before its command.
@@ -67,17 +67,17 @@ impl SelfTest {
     /// Like [`Self::run_now`], for a launch that has failed with this error.
     pub(crate) async fn run_after(&self, error: &anyhow::Error, paths: &Paths) {
         if let Some(setup_error) = error.downcast_ref::<SetupError>() {
-            let mut suspicion = self.suspicion();
+            let mut failures = self.failures();
             let cause = format!("a launch failed: {}", error.root_cause());
-            suspicion
+            failures
                 .faults
                 .extend(setup_error.fault().map(|it| (it, cause)));
             match setup_error {
-                SetupError::NotReady(_) => suspicion.has_lost_shim = true,
+                SetupError::NotReady(_) => failures.has_lost_shim = true,
                 SetupError::File { path, .. } => {
-                    suspicion.directory = paths
+                    failures.directory = paths
                         .agent_directory_above(path)
-                        .or(suspicion.directory.take());
+                        .or(failures.directory.take());
                 }
                 _ => {}
             }
@@ -87,14 +87,12 @@ impl SelfTest {
 
     /// Like [`Self::run_now`], for a shim that could not start its command.
     pub(crate) async fn run_after_lost_shim(&self) {
-        self.suspicion().has_lost_shim = true;
+        self.failures().has_lost_shim = true;
         self.run_now().await;
     }
 
-    fn suspicion(&self) -> MutexGuard<'_, Suspicion> {
-        self.suspicion
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    fn failures(&self) -> MutexGuard<'_, LaunchFailures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Brings the faults up to date, after a failure that may be the agent's own.
@@ -144,14 +142,14 @@ pub(crate) async fn run(context: Arc<LaunchContext>) {
         };
         let _ = timeout(interval, handle.request.notified()).await;
         handle.rounds.send_modify(|it| it.begun += 1);
-        let suspicion = std::mem::take(&mut *handle.suspicion());
-        for (fault, cause) in suspicion.faults {
+        let failures = std::mem::take(&mut *handle.failures());
+        for (fault, cause) in failures.faults {
             raised.record(fault, Some(cause));
         }
         // A directory that has failed is tested until it works.
         suspect_directory.take_if(|_| !context.faults.has(Fault::DiskFailing));
-        suspect_directory = suspect_directory.or(suspicion.directory);
-        let n_launches = |fault| match suspicion.has_lost_shim || context.faults.has(fault) {
+        suspect_directory = suspect_directory.or(failures.directory);
+        let n_launches = |fault| match failures.has_lost_shim || context.faults.has(fault) {
             true => LAUNCHES_AFTER_FAILURE,
             false => 1,
         };

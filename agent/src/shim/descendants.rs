@@ -12,6 +12,7 @@ use regency_agent_core::Exit;
 use rustix::io::Errno;
 use rustix::process::{WaitOptions, WaitStatus, wait};
 
+use super::output::log_line;
 use crate::os::cgroup::kill_group;
 use crate::os::process;
 
@@ -106,9 +107,14 @@ fn children_by_parent() -> io::Result<BTreeMap<i32, Vec<i32>>> {
 /// The pids of all descendants of this process. Waits for as long as `/proc` cannot be read, since a process that got
 /// no signal would be waited for in vain.
 fn descendant_pids() -> Vec<i32> {
+    let mut is_logged = false;
     let mut children = loop {
         match children_by_parent() {
             Ok(children) => break children,
+            Err(error) if !is_logged => {
+                log_line(&format!("cannot read /proc; retrying: {error}"));
+                is_logged = true;
+            }
             Err(_) => std::thread::sleep(SCAN_RETRY_INTERVAL),
         }
     };
