@@ -248,12 +248,11 @@ mod tests {
 
     #[test]
     fn a_taken_port_is_named_with_its_owner_and_the_flag() {
-        let found = Ports::claim(0, 3, 2).expect("a free block");
-        let base = found.base;
-        let taken = listen(found.master_http(2)).expect("free");
-        let error = Ports::claim(base, 3, 2).expect_err("taken").to_string();
+        // Not a port that was just probed: a child that another test forks holds the probe's socket until its exec.
+        let taken = listen(0).expect("a free port");
         let port = taken.local_addr().expect("bound").port();
-        assert!(error.starts_with(&format!("port {port} (HTTP of master 2) is in use")));
+        let error = Ports::claim(port, 3, 2).expect_err("taken").to_string();
+        assert!(error.starts_with(&format!("port {port} (HTTP of master 1) is in use")));
         assert!(error.contains("--port-base"), "{error}");
     }
 
