@@ -360,7 +360,7 @@ async fn recover_tasks(
             if let Err(error) = dropped_file::create(&context.paths.dropped_output()) {
                 tracing::warn!(%error, "cannot count dropped output");
             }
-            volumes::empty_trash(context.paths.root(), &resources);
+            volumes::recover(context.paths.root(), &resources);
             anyhow::Ok((processes, live_shims))
         }
     });

@@ -21,6 +21,7 @@
 //! …/executors/<executor>/runs/<container>/tasks/<task>           link to that
 //! <work_dir>/secrets/<container>/   secrets that a running container has as files
 //! <work_dir>/volumes/   data of persistent volumes, see `volumes`
+//! <work_dir>/used-volumes/   which of them apps have used
 //! ```
 //!
 //! A *shim* is the process that supervises one command and outlives the agent.

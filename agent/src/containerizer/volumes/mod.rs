@@ -14,6 +14,7 @@ mod plan;
 mod record;
 mod rules;
 mod secret;
+mod usage_record;
 
 use std::path::Path;
 
@@ -22,7 +23,7 @@ pub(crate) use parse::{
     Source, Volume, VolumeConsumer, nested_persistent_volumes, parse_volumes,
     redirect_into_persistent_volume,
 };
-pub(crate) use persistent::{VolumeError, destroy, empty_trash, persistent_volumes, remove};
+pub(crate) use persistent::{VolumeError, destroy, persistent_volumes, recover, remove};
 pub(crate) use plan::{MountMethod, VolumePlan};
 pub(crate) use record::ReservationRecord;
 pub(crate) use rules::VolumeRules;

@@ -17,12 +17,15 @@ use std::path::{Path, PathBuf};
 
 use prost::Message;
 use regency_resources::{DiskSourceKind, ResourceKey, Resources, VolumeMode};
+use regency_wire::app_volumes::MISSING_DATA_TEXT;
 use regency_wire::v1;
 
 use super::parse::{Source, Volume, relative};
+use super::usage_record::{self, UsageRecord};
 use crate::os::{files, removal};
 use crate::store::sandbox::{self, SandboxMode};
 
+const ROLES: &str = "volumes/roles";
 const DESTROYED: &str = ".destroyed";
 /// A directory that belongs to the file system itself.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -39,6 +42,9 @@ pub(crate) enum VolumeError {
          without '..'"
     )]
     Outside(String),
+    /// The data of an app is gone.
+    #[error("{MISSING_DATA_TEXT}: {}", .0.display())]
+    MissingData(PathBuf),
     /// The operating system refused.
     #[error("cannot {operation} {}", path.display())]
     Io {
@@ -106,7 +112,7 @@ impl DataLocation {
             },
         };
         let data = root
-            .join("volumes/roles")
+            .join(ROLES)
             .join(role.replace('/', " "))
             .join(&persistence.id);
         Ok(Self::Directory { root, data })
@@ -136,6 +142,13 @@ impl DataLocation {
         }
     }
 
+    fn usage_record(&self, work_dir: &Path) -> Option<UsageRecord> {
+        match self {
+            Self::Directory { data, .. } => UsageRecord::for_data(work_dir, data),
+            Self::MountDisk(_) => None,
+        }
+    }
+
     fn data(&self) -> &Path {
         match self {
             Self::Directory { data, .. } => data,
@@ -150,6 +163,7 @@ pub(crate) struct PersistentData {
     location: DataLocation,
     /// Others may use it at the same time.
     shared: bool,
+    usage: Option<UsageRecord>,
 }
 
 impl PersistentData {
@@ -174,6 +188,14 @@ impl PersistentData {
         let is_new = !data
             .try_exists()
             .map_err(io_error("find the volume", data))?;
+        if is_new
+            && let Some(usage) = &self.usage
+            && usage
+                .exists()
+                .map_err(io_error("find the record of", data))?
+        {
+            return Err(VolumeError::MissingData(data.to_owned()));
+        }
         if let DataLocation::Directory { root, .. } = &self.location
             && let Some(parent) = data.parent()
             && let Some(name) = data.file_name()
@@ -191,6 +213,11 @@ impl PersistentData {
         let takes_ownership = is_new || !self.shared;
         if takes_ownership && let Some((user, group)) = user {
             chown(data, Some(user), Some(group)).map_err(io_error("hand over the volume", data))?;
+        }
+        if let Some(usage) = &self.usage {
+            usage
+                .write(data)
+                .map_err(io_error("record the use of", data))?;
         }
         Ok(())
     }
@@ -219,7 +246,11 @@ pub(crate) fn persistent_volumes(
         let container_path = relative(path).ok_or_else(|| VolumeError::Outside(path.clone()))?;
         let shared = entry.key.shared;
         volumes.push(Volume {
-            source: Source::Persistent(PersistentData { location, shared }),
+            source: Source::Persistent(PersistentData {
+                usage: location.usage_record(work_dir),
+                location,
+                shared,
+            }),
             container_path,
             read_only: volume.mode == VolumeMode::ReadOnly,
         });
@@ -238,7 +269,13 @@ pub(crate) fn destroy(
     trash_uuid: u128,
 ) -> Result<Option<PathBuf>, VolumeError> {
     let name = uuid::Uuid::from_u128(trash_uuid).hyphenated().to_string();
-    match DataLocation::for_encoded(work_dir, volume)? {
+    let location = DataLocation::for_encoded(work_dir, volume)?;
+    if let Some(usage) = location.usage_record(work_dir) {
+        usage
+            .remove()
+            .map_err(io_error("remove the record of", location.data()))?;
+    }
+    match location {
         DataLocation::Directory { root, data } => {
             if !data
                 .try_exists()
@@ -285,18 +322,20 @@ pub(crate) fn remove(path: &Path) {
     }
 }
 
-/// Removes the data of destroyed volumes that an earlier run of the agent left in the work directory or on a PATH
-/// disk. MOUNT disks are left alone, since a task can create any name on them.
-pub(crate) fn empty_trash(work_dir: &Path, agent_resources: &Resources) {
-    remove(&trash_directory(work_dir));
-    for (key, _) in agent_resources.iter() {
-        if let Some(disk) = &key.disk
-            && let Some(source) = &disk.source
-            && source.kind == DiskSourceKind::Path
-            && let Some(root) = &source.root
-            && Path::new(root).is_absolute()
-        {
-            remove(&trash_directory(Path::new(root)));
+/// Removes the data of destroyed volumes that an earlier run of the agent left, and records the use of the others.
+/// MOUNT disks are left alone, since a task can create any name on them.
+pub(crate) fn recover(work_dir: &Path, agent_resources: &Resources) {
+    let sources = agent_resources
+        .iter()
+        .filter_map(|(key, _)| key.disk.as_ref()?.source.as_ref());
+    let path_disks = sources
+        .filter(|source| source.kind == DiskSourceKind::Path)
+        .filter_map(|source| source.root.as_ref().map(Path::new))
+        .filter(|root| root.is_absolute());
+    for root in std::iter::once(work_dir).chain(path_disks) {
+        remove(&trash_directory(root));
+        if let Err(error) = usage_record::write_missing(work_dir, &root.join(ROLES)) {
+            tracing::warn!(root = %root.display(), %error, "cannot record which volumes are used");
         }
     }
 }
@@ -384,6 +423,33 @@ mod tests {
     }
 
     #[test]
+    fn the_used_volume_of_an_app_is_not_made_again_until_it_is_destroyed() {
+        for is_of_earlier_release in [false, true] {
+            let folder = tempfile::tempdir().expect("a folder");
+            let work_dir = folder.path();
+            let [of_app, foreign] = ["db.instance-1.0", "v"].map(|id| volume(id, None));
+            let make = |volume: &v1::Resource| {
+                let volumes = persistent_volumes(work_dir, &resources(volume)).expect("a volume");
+                let Source::Persistent(data) = &volumes[0].source else {
+                    panic!("it is persistent");
+                };
+                data.make(None, SandboxMode::default())
+            };
+            make(&of_app).expect("new");
+            make(&foreign).expect("new");
+            if is_of_earlier_release {
+                remove(&work_dir.join("used-volumes"));
+                recover(work_dir, &Resources::new());
+            }
+            remove(&work_dir.join("volumes"));
+            make(&foreign).expect("as in Mesos");
+            assert!(matches!(make(&of_app), Err(VolumeError::MissingData(_))));
+            destroy(work_dir, &bytes(&of_app), 7).expect("destroyed");
+            make(&of_app).expect("new again");
+        }
+    }
+
+    #[test]
     fn an_interrupted_removal_on_a_path_disk_is_finished() {
         let work_dir = tempfile::tempdir().expect("a folder");
         let disk = tempfile::tempdir().expect("a folder");
@@ -393,7 +459,7 @@ mod tests {
             std::fs::create_dir_all(role.join(id)).expect("created");
         }
         let trash = destroy(work_dir.path(), &bytes(&volume), 7).expect("destroyed");
-        empty_trash(work_dir.path(), &resources(&volume));
+        recover(work_dir.path(), &resources(&volume));
         assert!(!trash.expect("there was data").exists());
         assert!(role.join("other").exists());
     }

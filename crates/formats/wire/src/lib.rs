@@ -18,6 +18,7 @@
 //! - [`config_files`], [`members`]: the parts of a task that Mesos lacks.
 
 pub mod abilities;
+pub mod app_volumes;
 pub mod check_options;
 pub mod config_files;
 pub mod content;
