@@ -18,8 +18,12 @@ const ABILITY_BY_ISOLATOR: [(Isolator, Ability); 4] = [
 /// The abilities of an agent with this isolation, with or without Docker.
 pub(crate) fn supported(isolation: &Isolation, has_docker: bool) -> BTreeSet<Ability> {
     // Every agent has these. `Members` stands for init steps and sidecars.
-    let mut abilities =
-        BTreeSet::from([Ability::SecretFiles, Ability::ConfigFiles, Ability::Members]);
+    let mut abilities = BTreeSet::from([
+        Ability::SecretFiles,
+        Ability::ConfigFiles,
+        Ability::Members,
+        Ability::Expansion,
+    ]);
     for (isolator, ability) in ABILITY_BY_ISOLATOR {
         if isolation.has(isolator) {
             abilities.insert(ability);
@@ -50,7 +54,12 @@ mod tests {
             abilities,
             Ability::IGNORED_WITHOUT_ISOLATOR
                 .into_iter()
-                .chain([Ability::SecretFiles, Ability::ConfigFiles, Ability::Members])
+                .chain([
+                    Ability::SecretFiles,
+                    Ability::ConfigFiles,
+                    Ability::Members,
+                    Ability::Expansion
+                ])
                 .collect()
         );
     }

@@ -47,7 +47,7 @@ impl World {
             return Ok(());
         };
         let term = leader.term;
-        let commands = maintenance::drained_commands(&leader.state);
+        let commands = maintenance::drained_commands(&leader.state, leader.state.now());
         self.duty(term, commands)
     }
 

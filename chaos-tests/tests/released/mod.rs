@@ -4,6 +4,7 @@
 //! builds that release and runs them.
 
 mod mixed_masters;
+mod rollouts;
 mod workloads;
 
 use std::collections::BTreeSet;

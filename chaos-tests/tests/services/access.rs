@@ -120,6 +120,7 @@ async fn no_principal_reads_changes_or_runs_more_than_the_acls_allow() {
         ("DELETE /v2/apps/shop/hidden/db", Value::Null, 404),
         ("DELETE /v2/queue/shop/hidden/db/delay", Value::Null, 404),
         ("POST /regency/promote/shop/hidden/db", Value::Null, 404),
+        ("POST /regency/rollback/shop/hidden/db", Value::Null, 404),
         (&roll_back, Value::Null, 404),
         (
             "POST /v2/tasks/delete",

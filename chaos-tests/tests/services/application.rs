@@ -4,6 +4,7 @@ use std::fs;
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::operator::{Operator, text};
+use regency_testkit::wait::eventually;
 use serde_json::{Value, json};
 
 /// Its `beforeDeploy` is the file `step.yaml`, which is no definition. Its `env` gets a warning.
@@ -109,6 +110,9 @@ async fn commands_end_at_a_gate_and_lead_past_it() {
     project.write("step.yaml", "exit 0");
     let output = project.run("apply", &[folder, "--json"]).await.unwrap();
     assert!(output.contains(r#""paused":["/web"]"#), "{output}");
+    let other_version = ["promote", "web", "--if-version", "v2"];
+    let error = project.run("service", &other_version).await.unwrap_err();
+    assert!(error.contains("is v4, not v2"), "{error}");
     let operator = Operator::for_masters([project.cluster.masters()[0].clone()]);
     let promotion = operator.regency("service", &["promote", "web"]).await;
     assert!(promotion.status.success(), "{promotion:?}");
@@ -117,7 +121,7 @@ async fn commands_end_at_a_gate_and_lead_past_it() {
         "{promotion:?}"
     );
     assert!(
-        text(&promotion.stderr).contains("warning: /web: ADDRESS of 'env'"),
+        text(&promotion.stderr).contains("warning: /web: not expanded: ${HOST} in ADDRESS"),
         "{promotion:?}"
     );
     assert!(
@@ -186,4 +190,72 @@ async fn a_mistake_in_any_file_is_located_and_nothing_is_stored() {
             "{mistake}"
         );
     }
+}
+
+#[tokio::test]
+async fn expansion_reaches_arguments_variables_paths_members_and_jobs() {
+    let project = Project::start().await;
+    let folder = project.folder.as_str();
+    let seen = project.cluster.dir().join("seen");
+    fs::create_dir(&seen).unwrap();
+    let definitions = r#"
+id: web
+expand: true
+cpus: 0.1
+labels: {REGENCY_MIN_UPTIME_SECONDS: 0}
+env: {NAME: shop, OUT: "SEEN/${NAME}"}
+files: [{path: "${NAME}.conf", text: ""}]
+beforeDeploy: {args: [touch, "${OUT}-migration"]}
+init: [{name: step, args: [cp, shop.conf, "${OUT}-step"]}]
+sidecars: [{name: log, cmd: touch $MARK && exec sleep 1000, env: {MARK: "${OUT}-sidecar"}}]
+args: [sh, -c, 'touch "$0" && exec sleep 1000', "${OUT}-$${NAME}"]
+---
+{id: once, run: {expand: true, cpus: 0.1, args: [touch, "SEEN/job-${REGENCY_INDEX}"]}}
+"#
+    .replace("SEEN", seen.to_str().unwrap());
+    project.write("all.yaml", &definitions.replace("${OUT}-step", "${TYPO}"));
+    let error = project.run("apply", &[folder]).await.unwrap_err();
+    assert!(error.contains("unknown variable ${TYPO}"), "{error}");
+
+    project.write("all.yaml", &definitions);
+    project.run("apply", &[folder]).await.unwrap();
+    project.run("job", &["run", "once"]).await.unwrap();
+    eventually(async || {
+        let entries = fs::read_dir(&seen).unwrap();
+        let mut names: Vec<_> = entries.map(|it| it.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(
+            names,
+            [
+                "job-0",
+                "shop-${NAME}",
+                "shop-migration",
+                "shop-sidecar",
+                "shop-step"
+            ]
+        );
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_plan_foresees_preemption() {
+    let project = Project::start().await;
+    let client = super::client::Client::new(&project.cluster.masters()[0]);
+    let pool = json!({"priority": 10, "minRunTimeSeconds": 0});
+    client.ok("PUT /regency/pools/low", pool).await;
+    let run = json!({"cmd": "exec sleep 1000", "mem": 16, "count": 100, "pools": ["low"], "preemptible": true});
+    client
+        .ok("POST /regency/runs", json!([{"id": "filler", "run": run}]))
+        .await;
+    project.write("web.yaml", "{id: web, cmd: exec sleep 1000, mem: 16}");
+    eventually(async || {
+        let plan = project.run("plan", &[&project.folder]).await;
+        assert!(
+            plan.as_ref()
+                .is_ok_and(|it| it.contains("fits after preempting 1 task")),
+            "{plan:?}"
+        );
+    })
+    .await;
 }

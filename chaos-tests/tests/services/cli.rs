@@ -113,11 +113,22 @@ async fn a_broken_upgrade_fails_with_its_stderr_and_shows_in_the_status_and_on_t
     client.until_contains("/ui", "app /web keeps failing").await;
     let series = r#"regency_master_problem{problem="service-failing",subject="/web"} 1"#;
     client.until_contains("/metrics", series).await;
-    // The upgrade is still in progress, so --to needs --force.
-    service(&cluster, &["rollback", "web", "--to", "v1"], false).await;
+    // A failed upgrade holds no lock, and the rollback passes over both broken versions.
+    write("cmd: no-such-program-either");
+    service(&cluster, &["apply", &file, "--detach"], true).await;
     service(&cluster, &["rollback", "web"], true).await;
     eventually(async || {
         assert_eq!(client.get("/regency/problems").await["problems"], json!([]));
     })
     .await;
+    service(&cluster, &["scale", "web", "0"], true).await;
+    let said = service(&cluster, &["rollback", "web", "--detach"], true).await;
+    let warnings: Vec<_> = said
+        .lines()
+        .filter(|it| it.starts_with("warning"))
+        .collect();
+    assert!(
+        matches!(warnings[..], [it] if it.contains("only settings such as the count")),
+        "{said}"
+    );
 }

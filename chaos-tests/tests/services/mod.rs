@@ -8,6 +8,6 @@ mod api;
 mod application;
 mod checks;
 mod cli;
-mod client;
+pub(crate) mod client;
 mod jobs;
 mod model;

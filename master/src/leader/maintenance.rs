@@ -34,7 +34,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let applied = leader.state();
         let scaled_period = PERIOD_PER_AGENT.mul_f64(applied.state.n_agents() as f64);
         period.reset_after(PERIOD.max(scaled_period));
-        let mut commands = drained_commands(&applied.state);
+        let mut commands = drained_commands(&applied.state, now);
         let is_schedule_check_due =
             last_schedule_check.is_none_or(|at| at.elapsed() >= config.allocation_interval);
         if is_schedule_check_due {
@@ -88,7 +88,7 @@ mod tests {
         let state = &cluster.state;
         let attached = state.agents().map(|a| a.id.clone()).collect();
         let connected = state.frameworks().map(|f| f.id.clone()).collect();
-        let mut commands = drained_commands(state);
+        let mut commands = drained_commands(state, state.now());
         commands.extend(inverse_offer_commands(
             state,
             state.now(),

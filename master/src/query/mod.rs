@@ -102,7 +102,7 @@ impl View<'_> {
     /// Whether an agent counts as active: it is connected, and no operator took it out of use.
     #[must_use]
     pub fn is_active(&self, agent: &Agent) -> bool {
-        self.is_attached(agent) && !agent.deactivated
+        self.is_attached(agent) && !agent.deactivated && !agent.is_going_down
     }
 
     /// Returns whether a framework counts as connected. On a follower, every subscribed framework counts.

@@ -77,6 +77,7 @@ fn state_label(context: &PageContext, agent: &Agent) -> &'static str {
     match agent.phase {
         AgentPhase::Unreachable { .. } => "unreachable",
         AgentPhase::Down { .. } => "down",
+        AgentPhase::Registered if agent.is_going_down => "going down",
         AgentPhase::Registered => match agent.drain_progress() {
             Some(DrainProgress::Draining) => "draining",
             Some(DrainProgress::Drained) => "drained",

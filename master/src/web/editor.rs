@@ -6,7 +6,7 @@ use regency_api::plan::{ChangePlan, FieldChange};
 use regency_definitions::short_form::{self, UNRESERVED_ROLE};
 use regency_definitions::{fields, syntax, yaml};
 use regency_services::app::schema::APP;
-use regency_services::app::{App, NON_MARATHON_FIELDS};
+use regency_services::app::{App, fields::kept_fields};
 use regency_services::view::app::Embed;
 use regency_services::{PathId, view};
 use regency_workload::preview::text_diff;
@@ -78,8 +78,8 @@ pub(super) fn parse(text: &str) -> Result<Value, DefinitionError> {
     // output of `/v2/apps`, which omits them.
     let is_api_output = app.get("versionInfo").is_some();
     if !is_api_output && let Some(fields) = app.as_object_mut() {
-        for field in NON_MARATHON_FIELDS {
-            fields.entry(field).or_insert(Value::Null);
+        for field in kept_fields() {
+            fields.entry(field.name).or_insert(Value::Null);
         }
     }
     Ok(app)

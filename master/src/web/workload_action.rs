@@ -97,6 +97,8 @@ pub(super) struct ActionForm {
     instances: Option<u32>,
     /// The target of a rollback, or the version that an edit or a promotion began with.
     version: Option<String>,
+    /// For a rollback whose target the masters choose, the number of the version that it takes back.
+    newest: Option<u32>,
     definition: Option<String>,
     /// Whether only the effect of the definition is to be shown.
     #[serde(default)]
@@ -238,10 +240,17 @@ impl WorkloadAction {
                 let target = format!("/regency/promote/{}?ifVersion={version}", self.id);
                 ApiRequest::post(target, Value::Null)
             }
-            WorkloadVerb::RollBack => ApiRequest {
-                method: Method::PUT,
-                target: app_path + "?force=true",
-                body: json!({"version": form.version()?}),
+            WorkloadVerb::RollBack => match form.newest {
+                Some(newest) => {
+                    let target =
+                        format!("/regency/rollback/{}?only=true&ifVersion={newest}", self.id);
+                    ApiRequest::post(target, Value::Null)
+                }
+                None => ApiRequest {
+                    method: Method::PUT,
+                    target: app_path + "?force=true",
+                    body: json!({"version": form.version()?}),
+                },
             },
             WorkloadVerb::Remove => ApiRequest {
                 method: Method::DELETE,
@@ -381,8 +390,12 @@ fn rollback_form(context: &PageContext, app: AppRow<'_>, form: &ActionForm) -> O
         .find(|record| record.version == version.to_string())?;
     let target = catalog.app_version(&app.service.id, version, rights).ok()?;
     Some(html! {
-        input type="hidden" name="version" value=(target.version);
-        p { "This returns to " (record.name()) ", and ends a deployment in progress." }
+        @if form.version.is_some() {
+            input type="hidden" name="version" value=(target.version);
+        } @else {
+            input type="hidden" name="newest" value=(history.first()?.number);
+        }
+        p { "This returns to " (record.name()) ". Upgrades of other apps that wait for this one are halted." }
         @if record.crashed > 0
             || record.outcome.is_some_and(VersionOutcome::is_failed_or_unfinished)
         {

@@ -154,9 +154,9 @@ async fn pull_and_create(
         Some(mesos_image) => mesos_image.options(&image::config(client, &launch.image).await?),
         None => Vec::new(),
     };
-    let arguments_with_upstreams =
+    let (arguments_with_upstreams, secrets) =
         gateway::connect_upstreams(&context.discovery, client, arguments, upstreams).await?;
-    let secrets = arguments.secrets.clone();
+    let client_variables = secrets.environment.clone();
     let file = folder.join(SECRETS_FILE);
     let env_file = tokio::task::spawn_blocking(move || secrets.write(&file)).await?;
     let mut command = client.command();
@@ -170,7 +170,7 @@ async fn pull_and_create(
         .args(image_options)
         .args(env_file.context("cannot write the secrets of the container")?)
         .args(arguments_with_upstreams)
-        .envs(arguments.secrets.environment.iter().cloned());
+        .envs(client_variables);
     let output = client.run_to_completion(command, CREATE_TIMEOUT).await?;
     parse_container_id(&output).context("'docker create' gave no container id")
 }

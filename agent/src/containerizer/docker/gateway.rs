@@ -5,6 +5,7 @@
 //! calls through stable ports. A *gateway* is this machine's address on a Docker bridge, such as 172.17.0.1. A
 //! container on a bridge cannot reach the host's loopback, so its `<UPSTREAM>_HOST` variables name the gateway.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
@@ -12,7 +13,7 @@ use regency_forwarder::link::Gateway;
 use regency_wire::upstreams::{BoundUpstreams, LOOPBACK_HOST};
 use serde::Deserialize;
 
-use super::arguments::Arguments;
+use super::arguments::{Arguments, Secrets};
 use crate::containerizer::discovery::DiscoveryClient;
 use crate::shim::docker::client::CallError;
 use crate::shim::docker::spec::DockerClient;
@@ -97,23 +98,36 @@ async fn find_gateway(
         .ok_or_else(unsupported)
 }
 
-/// The variables of upstreams that have other values on this network than on the host's.
+/// Stands for the address of upstreams in the expanded texts of a container, until its network is known. It has a
+/// noncharacter of Unicode, which no text is meant to have.
+pub(crate) const UPSTREAM_HOST_MARK: &str = "\u{FDD0}upstream-host";
+
+/// Gives the variables of a container's config files the address at which it reaches its upstreams.
 ///
 /// # Errors
 /// When the network has no gateway.
-pub(crate) async fn upstream_hosts(
+pub(crate) async fn set_upstream_hosts(
     docker: &DockerClient,
     network: &str,
     upstreams: &BoundUpstreams,
-) -> anyhow::Result<Vec<(String, String)>> {
+    variables: &mut BTreeMap<String, String>,
+) -> anyhow::Result<()> {
     if upstreams.is_empty() {
-        return Ok(Vec::new());
+        return Ok(());
     }
     let gateway = find_gateway(docker, network).await?;
-    Ok(upstreams
-        .keys()
-        .filter_map(|name| Some((format!("{name}_HOST"), gateway?.address().to_string())))
-        .collect())
+    for name in upstreams.keys() {
+        variables.insert(format!("{name}_HOST"), UPSTREAM_HOST_MARK.to_owned());
+    }
+    replace_marks(variables.values_mut(), gateway);
+    Ok(())
+}
+
+fn replace_marks<'a>(texts: impl Iterator<Item = &'a mut String>, gateway: Option<Gateway>) {
+    let host = gateway.map_or_else(|| LOOPBACK_HOST.to_owned(), |it| it.address().to_string());
+    for text in texts {
+        *text = text.replace(UPSTREAM_HOST_MARK, &host);
+    }
 }
 
 /// Asks the discovery to listen at the gateway of `network`, if it has one. Logs a warning and returns false if that
@@ -141,7 +155,7 @@ pub(crate) async fn register_with_discovery(
     result.is_ok()
 }
 
-/// Waits until a container can reach its upstreams, and returns its arguments with their address.
+/// Waits until a container can reach its upstreams, and returns its arguments and secrets with their address.
 ///
 /// # Errors
 /// When the gateway is not found, or the discovery does not confirm the ports. Never without upstreams.
@@ -150,11 +164,13 @@ pub(super) async fn connect_upstreams(
     docker: &DockerClient,
     arguments: &Arguments,
     upstreams: &BoundUpstreams,
-) -> anyhow::Result<Vec<String>> {
+) -> anyhow::Result<(Vec<String>, Secrets)> {
     let mut list = arguments.list.clone();
+    let mut secrets = arguments.secrets.clone();
     if !upstreams.is_empty() {
         let gateway = find_gateway(docker, &arguments.network).await?;
         discovery.confirm_ports(upstreams, gateway).await?;
+        replace_marks(list.iter_mut().chain(secrets.texts_mut()), gateway);
         if let Some(gateway) = gateway {
             for name in upstreams.keys() {
                 replace_host(&mut list, name, gateway);
@@ -163,7 +179,7 @@ pub(super) async fn connect_upstreams(
     } else if discovery.has_vips() {
         register_with_discovery(discovery, docker, &arguments.network).await;
     }
-    Ok(list)
+    Ok((list, secrets))
 }
 
 fn replace_host(arguments: &mut [String], upstream: &str, gateway: Gateway) {

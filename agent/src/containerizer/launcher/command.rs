@@ -32,6 +32,8 @@ pub(crate) enum SpecError {
     /// Its volumes are invalid.
     #[error("{0}")]
     Volumes(String),
+    #[error(transparent)]
+    Expansion(#[from] regency_wire::expansion::ExpansionError),
     #[error("the path of a config file is invalid")]
     FilePath(#[from] regency_wire::config_files::PathError),
     /// A sidecar could replace the source of this volume by a symlink to a forbidden host path before Docker mounts it.

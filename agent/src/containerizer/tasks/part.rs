@@ -4,18 +4,22 @@
 //! A *member* is an init step, which runs before the task's command, or a sidecar, which runs beside it. Its `TaskInfo`
 //! is a copy of the task's, with the member's command, image and resources.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use prost::Message as _;
 use regency_agent_core::{ContainerId, DurableState, Launch, LaunchId, Task};
 use regency_types::AgentId;
 use regency_wire::abilities::has_image;
+use regency_wire::config_files::SANDBOX_VARIABLE;
 use regency_wire::members::{self, SHARED_DIRECTORY, SHARED_VARIABLE};
 use regency_wire::v1::task_extension::Member;
 use regency_wire::v1::{self, container_info};
+use regency_wire::{expansion, upstreams};
 
 use super::config_files::ConfigFiles;
 use crate::containerizer::docker::arguments::{SANDBOX, is_docker};
+use crate::containerizer::docker::gateway::UPSTREAM_HOST_MARK;
 use crate::containerizer::launcher::command::SpecError;
 use crate::store::work_dir::Paths;
 
@@ -68,10 +72,12 @@ impl TaskProcess {
             files: ConfigFiles::default(),
         };
         // The field `regency`, which Mesos lacks, has the task's config files and members.
-        let Some(extension) = task_process.task.regency.clone() else {
+        if task_process.task.regency.is_none() {
             return Ok(task_process);
-        };
+        }
         task_process.set_shared_variable();
+        task_process.expand(member)?;
+        let extension = task_process.task.regency.clone().unwrap_or_default();
         task_process.add_files()?;
         if let Some(member) = member {
             task_process.launch.container = member.container;
@@ -105,6 +111,22 @@ impl TaskProcess {
                 r#type: container_info::Type::Mesos as i32,
                 ..Default::default()
             })
+    }
+
+    /// Replaces `${NAME}` if the task asks for that.
+    fn expand(&mut self, member: Option<MemberRef>) -> Result<(), SpecError> {
+        let sandbox = self.inner_sandbox().to_string_lossy().into_owned();
+        let mut given = BTreeMap::from([(SANDBOX_VARIABLE.to_owned(), sandbox)]);
+        let member = member.and_then(|it| self.task.members().get(it.index));
+        if self.has_image() || member.is_some_and(|it| it.image.is_some()) {
+            let upstreams = upstreams::from_task(&self.task).map_err(SpecError::Upstreams)?;
+            given.extend(
+                upstreams
+                    .keys()
+                    .map(|name| (format!("{name}_HOST"), UPSTREAM_HOST_MARK.to_owned())),
+            );
+        }
+        Ok(expansion::expand(&mut self.task, &given)?)
     }
 
     fn add_files(&mut self) -> Result<(), SpecError> {

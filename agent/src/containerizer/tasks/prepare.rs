@@ -231,12 +231,13 @@ impl Preparer {
         // a gateway, the upstreams are reached there, so those variables get the gateway's address.
         if let (Runnable::Docker(docker_launch, _), Some(docker)) = (runnable, &self.context.docker)
         {
-            let hosts = docker::gateway::upstream_hosts(
+            docker::gateway::set_upstream_hosts(
                 &docker.client,
                 &docker_launch.arguments.network,
                 upstreams,
-            );
-            extension.files.variables.extend(hosts.await?);
+                &mut extension.files.variables,
+            )
+            .await?;
         }
         let files = extension.files.expand()?;
         let directories = extension.output_directories;

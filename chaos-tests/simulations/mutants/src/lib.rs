@@ -24,6 +24,8 @@ pub enum Suite {
     Cluster,
     /// The simulator's check of liveness: the rules that replace a leader, and the health of members.
     Liveness,
+    /// The simulation of workloads, `chaos-tests/simulations/scripted`: services, planner, scaling and routing.
+    Workloads,
 }
 
 macro_rules! mutants {
@@ -325,6 +327,45 @@ mutants! {
         CountStalledMembers,
         /// A leader that has stepped down still asks its followers to confirm reads.
         ReadsBreakSilence,
+    }
+    Workloads {
+        // Rollouts.
+        /// A new version does not wait for the dependency that its request changes.
+        DependentDoesNotWait,
+        /// A rollback starts older versions on the volumes of apps that it does not name.
+        RollbackDowngradesData,
+        /// A new version starts without its `beforeDeploy`.
+        SkipMigration,
+        /// A canary is promoted as soon as it serves.
+        CanaryPromotesItself,
+        /// An upgrade ignores `minimumHealthCapacity`.
+        IgnoreHealthyMinimum,
+        /// An instance with data is as old as its task.
+        AgeOfTaskNotVolume,
+        /// An instance gets its signal while it is still listed.
+        SignalWithoutWithdrawal,
+        /// Maintenance reports instances and attempts as lost while they still run.
+        LostIsEnded,
+
+        // The planner.
+        /// Other work goes before an instance that returns to its volume.
+        DatabaseAwaitsItsTurn,
+        /// The room of an ended instance is not kept for its successor.
+        RoomNotKept,
+        /// Nothing is preempted for waiting work.
+        NoPreemption,
+        /// Agents with faults get new tasks.
+        UnfitAgentsGetWork,
+
+        // Scaling.
+        /// A group grows only to half of its maximum.
+        GrowOnlyToHalf,
+        /// A group keeps its idle machines.
+        NeverShrink,
+
+        // Routing.
+        /// The stream of endpoints does not report removed tasks.
+        StreamKeepsRemoved,
     }
 }
 

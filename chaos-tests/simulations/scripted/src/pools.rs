@@ -264,7 +264,8 @@ impl Pools {
                 .entry(task.generation)
                 .or_insert_with(|| Arc::clone(task));
             if task.kill.is_some() {
-                self.kills.entry(task.generation).or_insert(state.now());
+                let signal = task.signal_at().unwrap_or(state.now());
+                self.kills.entry(task.generation).or_insert(signal);
             }
         }
         has_work

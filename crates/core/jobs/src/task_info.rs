@@ -179,9 +179,22 @@ impl TaskLaunch<'_> {
                 .timeout_seconds
                 .map(|it| template::duration(it + spec.grace_seconds())),
             labels: template::labels(&labels),
-            regency: (!spec.files.is_empty()).then(|| template::file_extension(&spec.files).into()),
+            regency: (!spec.files.is_empty() || spec.expand)
+                .then(|| template::file_extension(&spec.files, self.expanded_variables()).into()),
             ..TaskInfo::default()
         }
+    }
+
+    /// With `expand`, the variables that the job defines as templates. A value that a run or an output gives stays text.
+    fn expanded_variables(&self) -> Option<Vec<String>> {
+        let spec = &self.job.run;
+        spec.expand.then(|| {
+            let all = self.environment();
+            let own = spec.env.templates().map(|(name, _)| name);
+            own.filter(|name| all.0.get(*name) == spec.env.0.get(*name))
+                .cloned()
+                .collect()
+        })
     }
 
     fn command(&self) -> v1::CommandInfo {

@@ -6,29 +6,52 @@
 
 use std::collections::BTreeSet;
 
-use regency_state::model::{Evacuation, Unavailability};
+use regency_state::model::{Agent, Evacuation, Task, Unavailability};
 use regency_state::{
     AgentDrained, Command, FEATURE_LEVEL_AUTOSCALING, IssueInverseOffers, SetEvacuation, State,
 };
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId, WallTime};
+use regency_workload::template::longest_stop;
 
 /// Most inverse offers in one log entry.
 const INVERSE_OFFERS_PER_ENTRY_MAX: usize = 1000;
 
-/// The commands that mark draining agents as drained once nothing runs on them.
+/// Added to the grace of a task whose end its agent does not report: for signals, and for a longer default grace.
+const UNREPORTED_END_MARGIN: DurationMs = DurationMs(30_000);
+
+/// The commands that mark draining agents as drained once nothing runs on them, and take down those that are going
+/// down once their tasks have ended.
 #[must_use]
-pub fn drained_commands(state: &State) -> Vec<Command> {
-    let draining = state
-        .agents()
-        .filter(|agent| agent.is_draining() || agent.evacuation == Some(Evacuation::Decommission));
-    let empty = draining.filter(|agent| agent.is_registered() && state.is_empty_of_work(agent));
-    empty
-        .map(|agent| {
-            Command::AgentDrained(AgentDrained {
-                agent: agent.id.clone(),
-            })
+pub fn drained_commands(state: &State, now: ClusterTime) -> Vec<Command> {
+    let is_done = |agent: &Agent| {
+        if agent.is_going_down {
+            let mut tasks = agent.tasks.iter().filter_map(|key| state.task(key));
+            return !agent.awaits_inventory
+                && tasks.all(|task| task.is_terminal() || has_certainly_ended(agent, task, now));
+        }
+        let is_draining = agent.is_draining() || agent.evacuation == Some(Evacuation::Decommission);
+        is_draining && agent.is_registered() && state.is_empty_of_work(agent)
+    };
+    let done = state.agents().filter(|agent| is_done(agent));
+    done.map(|agent| {
+        Command::AgentDrained(AgentDrained {
+            agent: agent.id.clone(),
         })
-        .collect()
+    })
+    .collect()
+}
+
+/// Whether the agent confirmed the kill of the task, and has been silent for longer than the kill can take. The
+/// confirmation came before the silence.
+fn has_certainly_ended(agent: &Agent, task: &Task, now: ClusterTime) -> bool {
+    let is_confirmed = task
+        .kill
+        .as_ref()
+        .is_some_and(|kill| (1..=agent.confirmed_seq).contains(&kill.command_seq));
+    let Some(silent_since) = agent.suspect_since.filter(|_| is_confirmed) else {
+        return false;
+    };
+    longest_stop(&task.info).is_some_and(|stop| silent_since + stop + UNREPORTED_END_MARGIN <= now)
 }
 
 /// The commands that begin an agent's evacuation `lead` before its maintenance window, and end it with the window.

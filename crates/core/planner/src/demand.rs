@@ -58,8 +58,9 @@ pub struct Demand<'a> {
     pub batch_max: usize,
     /// Whether all of `count` start together or none does. One task then needs a port for the others to connect to.
     pub is_gang: bool,
-    /// Whether it is for an app on every agent, which launches before the queues are served.
-    pub is_for_every_agent: bool,
+    /// Those of `count` that can run on one agent only: instances with data, and of an app on every agent. They launch
+    /// before the queues are served.
+    pub n_tied_to_agents: usize,
     /// Whether it may use resources that are guaranteed to other pools, while those pools lend them out.
     pub may_borrow_guarantees: bool,
     /// Whether tasks of jobs may be killed for it.

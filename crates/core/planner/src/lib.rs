@@ -85,7 +85,7 @@ pub use planner::{Inputs, Planner};
 pub use preemption::Preemption;
 pub use ranking::FailedAgents;
 pub use shape::{AgentSlot, Fit, IdleVolume, Shape, VolumeChoice, VolumeNeeds};
-pub use trial::{Obstacle, PendingTasks, Trial};
+pub use trial::{Obstacle, PendingTasks, Preemptor, Trial};
 
 #[cfg(test)]
 mod fixture;

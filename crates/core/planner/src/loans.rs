@@ -194,7 +194,7 @@ fn frees_room_if_preempted(state: &State, task: &Task) -> bool {
 
 /// Whether new tasks can start on an agent. If not, preempting a borrower there frees no room.
 fn takes_work(agent: &Agent) -> bool {
-    !agent.deactivated && agent.evacuation.is_none()
+    !agent.deactivated && !agent.is_going_down && agent.evacuation.is_none()
 }
 
 fn is_preemptible(task: &Task) -> bool {

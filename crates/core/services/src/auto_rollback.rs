@@ -1,22 +1,16 @@
 //! Automatic rollbacks of the upgrades of apps that ask for them.
 //!
-//! A *gate* is a step before a new version replaces the old one, such as its `beforeDeploy` command. If an app has the
-//! label `REGENCY_ROLLBACK_AFTER_SECONDS`, the leader undoes its deployment when the new version fails at a gate, keeps
-//! crashing, or is not deployed within that time. A rollback that could harm data is left to a person.
-//!
-//! A user's change of an app makes a new version. The field `config` of a version is itself a version number: that of
-//! the version which introduced its settings. If version 2 upgrades an app and version 3 only scales it, both have
-//! `config` 2.
+//! If an app has the label `REGENCY_ROLLBACK_AFTER_SECONDS`, the leader rolls it back when its candidate fails at a
+//! gate, keeps crashing, or is not deployed within that time. A rollback that could harm data is left to a person.
 
 mod failure;
 
 use regency_types::{ClusterTime, DurationMs, WallTime};
 use regency_workload::restore;
-use serde_json::json;
 
 use self::failure::failure_cause;
-use crate::request::{Context, Plan, Request, UpdateMode};
-use crate::{Action, AppChange, Catalog, Definition, Deployment, Error, Service, Version};
+use crate::request::{Context, Plan, Request, RollbackScope};
+use crate::{Action, AppChange, Catalog, Definition, Deployment, Error, Version};
 
 /// The rollback of a failed deployment.
 #[derive(Debug)]
@@ -32,13 +26,26 @@ pub struct AutoRollback<'a> {
 }
 
 impl AutoRollback<'_> {
-    /// Decides its request.
+    /// Decides its request. The stored reason also names the apps with volumes that keep their versions.
     ///
     /// # Errors
     /// Why it is refused.
     pub fn plan(&self, catalog: &Catalog, context: Context<'_>) -> Result<Plan, Error> {
-        self.request
-            .plan_with_reason(catalog, context, Some(&self.reason))
+        let plan_with = |reason| {
+            self.request
+                .plan_with_reason(catalog, context, Some(reason))
+        };
+        let plan = plan_with(&self.reason)?;
+        let Some((first, others)) = plan.deployment.spared.split_first() else {
+            return Ok(plan);
+        };
+        let others = if others.is_empty() { "" } else { " and others" };
+        let reason = format!(
+            "{}; not rolled back, because of volumes: {:.100}{others}",
+            self.reason,
+            first.as_str()
+        );
+        plan_with(&reason)
     }
 }
 
@@ -60,74 +67,42 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
-    let failed = first_failed_app(catalog, deployment, now, wall)?;
+    let (change, cause) = first_failed_app(catalog, deployment, now, wall)?;
+    let newest = catalog.definition(&change.app)?;
+    // A deployment that has only scaled an unfinished upgrade does not answer for it with its other apps.
+    let scope = match newest.config == deployment.version || change.is_takeover {
+        true => RollbackScope::Deployment,
+        false => RollbackScope::Only,
+    };
     if may_harm_data(catalog, deployment) {
         return None;
     }
-    let failed_config = failed.service.definition()?.config;
     Some(AutoRollback {
         failed: deployment,
-        request: rollback_request(deployment, &failed, failed_config),
-        author: rollback_author(catalog, deployment, failed_config),
+        request: Request::RollBackApp(change.app.clone(), scope),
+        author: rollback_author(catalog, deployment, newest.config),
         reason: format!(
-            "rolled back automatically, because {:.100} {}",
-            failed.service.id.as_str(),
-            failed.cause
+            "rolled back automatically, because {:.100} {cause}",
+            change.app.as_str()
         ),
     })
 }
 
-struct FailedApp<'a> {
-    service: &'a Service,
-    /// The `config` that the app had before the deployment.
-    previous_config: Version,
-    cause: String,
-}
-
 fn first_failed_app<'a>(
-    catalog: &'a Catalog,
-    deployment: &Deployment,
+    catalog: &Catalog,
+    deployment: &'a Deployment,
     now: ClusterTime,
     wall: WallTime,
-) -> Option<FailedApp<'a>> {
-    // Intended waits do not count against the deadline. Here its start is moved by the shutdown delays of old
-    // instances. Pauses at gates are left out, because `failure_cause` adds them and they would otherwise count twice.
-    let ignore_gate_pauses = |_: &Definition| DurationMs(0);
-    let shutdown_delays = deployment.planned_delays(catalog, ignore_gate_pauses);
-    let deadline_start = deployment.began + shutdown_delays;
-    // `own_changes` leaves out the apps that a later deployment has taken over.
+) -> Option<(&'a AppChange, String)> {
+    // Shutdown delays do not count against the deadline. `failure_cause` adds the pauses.
+    let start =
+        deployment.began + deployment.planned_delays(catalog, |_: &Definition| DurationMs(0));
     deployment.own_changes().find_map(|change| {
-        let cause = failure_cause(catalog, deployment, change, deadline_start, now, wall)?;
-        let service = catalog.services.get(&change.app)?;
-        Some(FailedApp {
-            service,
-            previous_config: service.version(change.before?)?.config,
-            cause,
-        })
+        Some((
+            change,
+            failure_cause(catalog, deployment, change, start, now, wall)?,
+        ))
     })
-}
-
-/// Normally the request undoes the deployment. But suppose version 1 serves, version 2 is broken, and version 3 fails to
-/// correct it. Undoing would return to version 2. So if the deployment has only this app, the app is set to version 1.
-fn rollback_request(
-    deployment: &Deployment,
-    failed: &FailedApp<'_>,
-    failed_config: Version,
-) -> Request {
-    let service = failed.service;
-    let mut with_other_config = service.versions().filter(|it| it.config != failed_config);
-    let serving = with_other_config.find(|it| service.is_served_by(it));
-    let has_one_app = deployment.changes.len() == 1;
-    match serving {
-        Some(serving) if has_one_app && serving.config != failed.previous_config => {
-            Request::UpdateApp(
-                service.id.clone(),
-                json!({"version": serving.version}),
-                UpdateMode::Patch,
-            )
-        }
-        _ => Request::RollBack(deployment.id.clone()),
-    }
 }
 
 /// The principal in whose name `deployment` is undone. Suppose Alice upgrades an app, and Bob scales it before the

@@ -30,6 +30,7 @@ use regency_workload::store::{Capacity, Store, StoreUsage};
 pub use self::groups::Group;
 use crate::app::ServicePorts;
 use crate::problems::orphan_message;
+use crate::rollout::AwaitedApps;
 use crate::{Definition, Deployment, Error, Instance, PathId, Rights, Service, Version};
 
 /// The mark of one edit of a service. It equals only its own clones, so equal tokens mean an unchanged service.
@@ -79,6 +80,8 @@ pub struct Catalog {
     pub(crate) kill_signal_times: OrdSet<(ClusterTime, TaskId)>,
     /// The apps whose newest version may not start yet, because of its dependencies or its `beforeDeploy` command.
     pub(crate) blocked_apps: OrdSet<PathId>,
+    /// The cache of [`Self::awaited_app`].
+    pub(crate) awaited_apps: AwaitedApps,
     /// The apps with `everyAgent`, which run one instance on each matching agent.
     pub(crate) every_agent_apps: OrdSet<PathId>,
     /// The host names, routes and VIPs that the newest definitions claim.

@@ -135,7 +135,7 @@ impl<'a> DependencyGraph<'a> {
     /// Example: if `/web` depends on `/api`, that on `/db`, and `through` adds 1, their values are 2, 1 and 0.
     ///
     /// The search keeps its own stack instead of recursing, because clients choose how long chains are.
-    fn max_over_dependencies<T: Copy + Ord + Default>(
+    pub(crate) fn max_over_dependencies<T: Copy + Ord + Default>(
         &self,
         roots: impl Iterator<Item = &'a PathId>,
         through: impl Fn(&'a PathId, T) -> T,

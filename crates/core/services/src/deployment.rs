@@ -14,7 +14,6 @@ use regency_types::{ClusterTime, DurationMs, TaskId};
 use serde::{Deserialize, Serialize};
 
 pub use self::change::{Action, AppChange};
-pub(crate) use self::steps::DependencyWait;
 use crate::instance::instance_id_of_task;
 use crate::{Catalog, Group, PathId, Rights, RunAs, Service, Version};
 
@@ -47,13 +46,19 @@ pub struct Deployment {
     /// successors to finish the apps that they took over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_released_apps: bool,
-    /// Whether each app waits only for its own dependencies. In deployments of earlier releases it waits for all earlier steps.
+    /// Tells masters of 0.4.0 that each app waits only for its own dependencies.
     #[serde(
         rename = "follows_dependencies",
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub(crate) apps_await_only_own_dependencies: bool,
+    /// The apps that a rollback has left alone, since an older version would have started on their volumes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) spared: Vec<PathId>,
+    /// Whether it is a rollback that has only undone a scaling.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) returns_only_count: bool,
     /// The author of the request.
     #[serde(skip)]
     pub author: Option<String>,

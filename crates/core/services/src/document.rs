@@ -4,7 +4,7 @@
 //! | key | value |
 //! |---|---|
 //! | `services/head` | the newest version of anything; each request rewrites it, which puts them in one order |
-//! | `services/app/ID@VERSION` | a definition with the progress of its rollout, or a deletion with the volumes that it destroys; the newest one counts |
+//! | `services/app/ID@VERSION` | a definition with its rollout, or a deletion with the volumes that it destroys; the newest one counts |
 //! | `services/count/ID` | the count of an app with `autoscale`, and its last changes |
 //! | `services/volumes/ID` | the ledger of an app's volumes |
 //! | `services/review/ID` | the comparison of an app with the agents' reports after a restore |

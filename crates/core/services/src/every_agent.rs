@@ -72,6 +72,17 @@ impl Service {
         self.definition().is_some_and(|it| it.app.every_agent)
     }
 
+    /// Whether its newest version has no target agent, while older instances serve on agents that are in use.
+    pub(crate) fn would_stop_everywhere(&self) -> bool {
+        let newest = self
+            .definition()
+            .filter(|it| it.app.every_agent && self.target_agents.is_empty());
+        newest.is_some_and(|newest| {
+            let mut old = self.instances().filter(|it| !it.runs_config_of(newest));
+            old.any(|it| it.is_serving() && !it.is_on_draining_agent)
+        })
+    }
+
     /// Its instances that have not ended and are not unreachable.
     pub(crate) fn instances_by_agent(&self) -> BTreeMap<&AgentId, Vec<&Instance>> {
         let mut by_agent = BTreeMap::<_, Vec<_>>::new();

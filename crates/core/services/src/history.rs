@@ -1,11 +1,8 @@
-//! The history of an app: the numbers and outcomes of its versions, and the target of a rollback.
+//! The history of an app: the numbers and outcomes of its versions.
 //!
 //! A version is a timestamp; its *number* (1, 2, 3) is what users see. Its *outcome* is stable, failed or unfinished.
 //! That of the newest version is derived from the instances. That of an older one is stored with the version after
 //! it.
-//!
-//! Versions that need no restart between them share a *configuration*. For example, scaling changes a version's `app`,
-//! which holds all its settings, but keeps its configuration.
 
 use std::ops::Bound;
 
@@ -45,7 +42,7 @@ impl Service {
     #[must_use]
     pub fn outcome(&self, version: Version, now: WallTime) -> Option<VersionOutcome> {
         let Some(newest) = self.definition().filter(|it| it.version == version) else {
-            return self.stored_outcome(version);
+            return self.stored_outcome(self.version(version)?);
         };
         self.outcome_of_newest(newest, now)
     }
@@ -57,17 +54,12 @@ impl Service {
             let reuses_config = newest.config != newest.version;
             return newest.previous_outcome.filter(|_| reuses_config);
         }
-        // `up_to_date` counts those of the `serving` instances that have the newest configuration.
-        let counts = self.counts();
-        let is_complete = counts.up_to_date >= newest.app.instances as usize;
-        let is_served_only_by_newest = counts.up_to_date > 0 && counts.up_to_date >= counts.serving;
-        // An instance that ends after the deployment has finished does not make the version unfinished again.
-        let was_deployed = self.deployment.is_none() && is_served_only_by_newest;
+        let is_complete = !self.rollout.has_candidate()
+            || (!self.rollout.is_at_gate()
+                && self.counts().up_to_date >= newest.app.instances as usize);
         Some(match self.status(now) {
             Status::Failing => VersionOutcome::Failed,
-            // It still waits for its dependencies, its `beforeDeploy` or its canaries.
-            _ if newest.progress.is_at_gate() => VersionOutcome::Unfinished,
-            _ if is_complete || was_deployed => VersionOutcome::Stable,
+            _ if is_complete => VersionOutcome::Stable,
             _ => VersionOutcome::Unfinished,
         })
     }
@@ -78,49 +70,17 @@ impl Service {
             .any(|it| it.runs_config_of(definition) && it.is_serving())
     }
 
-    /// Whether a version had failed, or was unfinished, when it was replaced.
-    pub(crate) fn was_bad(&self, version: Version) -> bool {
-        self.stored_outcome(version)
-            .is_some_and(VersionOutcome::is_failed_or_unfinished)
-    }
-
-    fn stored_outcome(&self, version: Version) -> Option<VersionOutcome> {
-        let (_, successor) = self
+    /// `None` also if the version after it was pruned.
+    pub(crate) fn stored_outcome(&self, version: &Definition) -> Option<VersionOutcome> {
+        let mut later = self
             .history
-            .range((Bound::Excluded(version), Bound::Unbounded))
-            .next()?;
-        successor.definition()?.previous_outcome
-    }
-
-    /// The newest version that is not known to have failed or to be unfinished.
-    pub(crate) fn last_good_version(&self, now: WallTime) -> Option<Version> {
-        let mut versions = self.versions().map(|it| it.version);
-        versions.find(|it| {
-            !self
-                .outcome(*it, now)
-                .is_some_and(VersionOutcome::is_failed_or_unfinished)
-        })
-    }
-
-    /// The version that a rollback should return to. It is the first of these that exists:
-    ///
-    /// 1. the old version that is kept running while the newest waits, such as at its canary;
-    /// 2. the newest version that serves, if it has another configuration;
-    /// 3. the last version with a different `app` than the newest that was neither failed nor unfinished;
-    /// 4. the last version with a different `app`.
-    #[must_use]
-    pub fn rollback_version(&self) -> Option<Version> {
-        if let Some(version) = self.version_serving_during_gate() {
-            return Some(version);
-        }
-        let newest = self.versions().next()?;
-        let still_serves = self.versions().find(|it| self.is_served_by(it));
-        let different = || self.versions().filter(|it| it.app != newest.app);
-        still_serves
-            .filter(|it| it.config != newest.config)
-            .or_else(|| different().find(|it| !self.was_bad(it.version)))
-            .or_else(|| different().next())
-            .map(|it| it.version)
+            .range((Bound::Excluded(version.version), Bound::Unbounded));
+        let successor = later.next()?.1.definition()?;
+        let has_gap = version
+            .number
+            .zip(successor.number)
+            .is_some_and(|(own, next)| next > own + 1);
+        successor.previous_outcome.filter(|_| !has_gap)
     }
 }
 

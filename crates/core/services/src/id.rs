@@ -57,7 +57,10 @@ impl PathId {
     }
 
     /// Reads an id that may be relative to this group.
-    pub(crate) fn join(&self, text: &str) -> Result<Self, PathIdError> {
+    ///
+    /// # Errors
+    /// If it is no path.
+    pub fn join(&self, text: &str) -> Result<Self, PathIdError> {
         let base = if text.starts_with('/') { "" } else { &*self.0 };
         let mut parts = Vec::new();
         for part in base.split('/').chain(text.split('/')) {
@@ -83,6 +86,33 @@ impl PathId {
         match path.len() {
             ..=BYTES_MAX => Ok(Self(path.into())),
             length => Err(PathIdError::TooLong { length }),
+        }
+    }
+
+    /// Resolves a dependency of an app that this group lists. In Marathon the root is its own parent.
+    ///
+    /// # Errors
+    /// If it is no path.
+    pub fn app_dependency(&self, text: &str) -> Result<Self, PathIdError> {
+        self.join(if self.is_root() {
+            text.trim_start_matches("../")
+        } else {
+            text
+        })
+    }
+
+    /// Resolves a dependency of this group. As in Marathon, the path is relative to the group itself: for `/shop/web`,
+    /// `../data` is `/shop/data`. A group cannot depend on its own contents, so a path that would lead into it is relative
+    /// to its parent instead: `data` is also `/shop/data`.
+    ///
+    /// # Errors
+    /// If it is no path.
+    pub fn group_dependency(&self, text: &str) -> Result<Self, PathIdError> {
+        let path = self.join(text)?;
+        if path.is_within(self) {
+            self.parent().join(text)
+        } else {
+            Ok(path)
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use regency_state::model::Task;
 use regency_types::{TaskId, TaskState, WallTime};
+use regency_wire::app_volumes::INSTANCE_ID_INFIX;
 use regency_wire::check_options::CheckOptions;
 use regency_wire::v1::{self, TaskInfo, TaskStatus};
 use regency_workload::constraint::Host;
@@ -253,6 +254,11 @@ impl Instance {
         self.labels.config == definition.config
     }
 
+    /// Whether its agent is being emptied, and no persistent volume of `definition` ties it there.
+    pub(crate) fn must_move(&self, definition: &Definition) -> bool {
+        self.is_on_draining_agent && !definition.app.has_persistent_volumes()
+    }
+
     /// Whether it has not ended and its agent is not unreachable.
     pub(crate) fn is_live_and_reachable(&self) -> bool {
         !self.task.is_terminal() && self.task.state != TaskState::Unreachable
@@ -288,7 +294,7 @@ impl Instance {
 
 /// The id of an instance. With persistent volumes it outlives its tasks.
 pub(crate) fn instance_id(app: &PathId, uuid: &str) -> String {
-    format!("{}.instance-{uuid}", app.with_underscores())
+    format!("{}{INSTANCE_ID_INFIX}{uuid}", app.with_underscores())
 }
 
 /// The id of one task of an instance.

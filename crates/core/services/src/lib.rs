@@ -23,12 +23,13 @@
 //! | [`Service`] | all that exists under one id: versions, instances and volumes |
 //! | active instance | not ended, and not being killed |
 //! | serving instance | passes its checks, and has run for the minimum uptime (its *warm-up*) |
-//! | gate | a step before a new configuration replaces the old: dependencies, `beforeDeploy`, canary |
-//! | fallback | the old version, which replaces its own failed instances during an upgrade |
+//! | stable, candidate | the last version whose replacement was complete, and the newest until its own is |
+//! | gate | a step before a candidate replaces anything: the wait for dependencies, `beforeDeploy`, canary |
+//! | fallback | the old version, which replaces its own instances until the candidate can |
 //! | orphan | an instance or volume whose app has no definition |
 //! | hold | the freeze of an app whose restored definition contradicts the agents' reports |
 //!
-//! Documents hold what clients asked for, and the gates and the fallback of each rollout. Instances and locks are
+//! Documents hold what clients asked for, and the rollout of each app. Instances and locks are
 //! derived from them and from the tasks in the state, so every master shows the same and a new leader has nothing to
 //! recover.
 //! This crate knows no clock, no randomness and no socket.
@@ -52,10 +53,10 @@ mod id;
 mod instance;
 mod orphan;
 pub mod problems;
-mod progress;
 pub mod request;
 pub mod restore;
 mod revision;
+mod rollout;
 mod service;
 mod shape;
 mod task_info;

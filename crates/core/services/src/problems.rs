@@ -5,9 +5,6 @@
 //!
 //! An *orphan* is an instance or a volume that no current app definition accounts for. An app is on *hold* if the
 //! engine leaves it alone until a user decides, for example because its instances contradict a restored backup.
-//!
-//! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
-//! command, or a canary.
 
 mod availability;
 mod leftovers;

@@ -20,8 +20,9 @@ pub use self::status::Status;
 use crate::instance::instance_id_of_task;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
+use crate::rollout::Rollout;
 use crate::volume::{VolumeLedger, VolumeSet, VolumeUse};
-use crate::{Failures, Instance, PathId, RunAs, Version};
+use crate::{AppChange, Failures, Instance, PathId, RunAs, Version};
 
 /// The count that the autoscaler has chosen for an app.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -50,8 +51,9 @@ pub struct Service {
     pub id: PathId,
     /// The id of the running deployment that changes the app, and locks it against other deployments.
     pub deployment: Option<String>,
-    /// The version that a rollback of that deployment returns to.
-    pub(crate) rollback_target: Option<Version>,
+    /// Its part of that deployment.
+    pub(crate) change: Option<AppChange>,
+    pub(crate) rollout: Arc<Rollout>,
     /// The instance that failed last.
     pub last_failure: Option<Arc<Instance>>,
     pub(crate) failures: Failures,
@@ -84,7 +86,8 @@ impl Service {
         Self {
             id,
             deployment: None,
-            rollback_target: None,
+            change: None,
+            rollout: Arc::default(),
             last_failure: None,
             failures: Failures::default(),
             history: OrdMap::new(),
@@ -108,9 +111,10 @@ impl Service {
             .or_else(|| self.history.get_max()?.1.definition())
     }
 
-    /// Updates `scaled`. Call it after each change of the history, the scaled count or the target agents.
+    /// Updates `scaled` and `rollout`. Call it after each change of the history, the scaled count or the target agents.
     pub(crate) fn refresh_scaled_definition(&mut self) {
         self.scaled = self.scaled_definition();
+        self.refresh_rollout();
     }
 
     fn scaled_definition(&self) -> Option<Arc<Definition>> {
@@ -124,10 +128,6 @@ impl Service {
         }
         let mut scaled = Definition::clone(newest);
         scaled.app.instances = scaled_count.count;
-        // The fallback is an old version that keeps running until the newest can take over, so it is scaled too.
-        if let Some(fallback) = &mut scaled.progress.fallback {
-            fallback.instances = scaled_count.count;
-        }
         Some(Arc::new(scaled))
     }
 

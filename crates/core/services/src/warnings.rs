@@ -1,12 +1,16 @@
 //! The warnings about a definition that is valid, but may not do what was meant.
 
+use regency_wire::config_files::{SANDBOX_VARIABLE, variables};
+use regency_wire::members::SHARED_VARIABLE;
 use regency_workload::constraint::Constraint;
-use regency_workload::template::{EnvValue, upstream_variables};
+use regency_workload::template::{Environment, upstream_variables};
 
 use crate::{Catalog, Definition, Deployment, PathId, Rights};
 
 /// Most warnings of one request; the others are counted.
 const WARNINGS_MAX: usize = 100;
+/// Most places that the warning about `${NAME}` names.
+const PLACES_MAX: usize = 5;
 /// The least number of instances that is warned of as too many for the agents.
 const OVERSIZED_COUNT_MIN: usize = 10;
 /// An app with one instance on each host is warned of only if its count exceeds this many times the number of agents.
@@ -20,8 +24,8 @@ impl Catalog {
         let missing = self.missing_dependencies(definition).take(WARNINGS_MAX);
         warnings.extend(missing.map(|path| format!("it depends on {path}, which is no app and no group with apps, so nothing is waited for")));
         warnings.extend(self.placement_warning(definition));
-        warnings.extend(args_warning(definition));
-        warnings.extend(env_warning(definition));
+        warnings.extend(self.volume_warning(definition));
+        warnings.extend(expansion_warning(definition));
         warnings
     }
 
@@ -37,7 +41,8 @@ impl Catalog {
                 .into_iter()
                 .map(move |text| format!("{id}: {text}"))
         });
-        let mut warnings: Vec<String> = all.by_ref().take(WARNINGS_MAX).collect();
+        let mut warnings = rollback_warnings(request);
+        warnings.extend(all.by_ref().take(WARNINGS_MAX));
         let n_more = all.count();
         if n_more > 0 {
             warnings.push(format!(
@@ -62,6 +67,24 @@ impl Catalog {
             self.services_within(path)
                 .all(|service| service.definition().is_none())
         })
+    }
+
+    /// An instance returns to its volume, whatever the constraints say.
+    fn volume_warning(&self, definition: &Definition) -> Option<String> {
+        let service = self.service(&definition.app.id)?;
+        let mut owned = service
+            .volumes
+            .values()
+            .filter(|it| service.owns_volumes(it));
+        let excluded = owned.find(|set| {
+            self.hosts
+                .get(&set.agent)
+                .is_some_and(|host| !definition.matches(host))
+        })?;
+        Some(format!(
+            "its constraints exclude the host of its volume {}, and that instance stays there; to move it without its data, use 'regency service wipe'",
+            excluded.describe()
+        ))
     }
 
     fn placement_warning(&self, definition: &Definition) -> Option<String> {
@@ -89,31 +112,57 @@ impl Catalog {
     }
 }
 
-/// The warning about the first `${NAME}` in `args` that no shell will expand.
-fn args_warning(definition: &Definition) -> Option<String> {
-    let args = &definition.app.args;
-    if args.iter().any(|arg| is_shell_command_flag(arg)) {
-        return None;
-    }
-    let name = args
-        .iter()
-        .find_map(|arg| built_in_reference(arg, definition))?;
-    Some(format!(
-        "'args' has ${{{name:.80}}}, which is not expanded there; use 'cmd', which a shell runs"
-    ))
+/// What a rollback has not taken back.
+fn rollback_warnings(request: &Deployment) -> Vec<String> {
+    let spared = request.spared.iter().map(|id| {
+        format!("{id}: it keeps its version, which may have changed its volumes; 'regency service rollback {id}' takes that back too")
+    });
+    let count = request.returns_only_count.then(|| {
+        "the last change restarted nothing, so only settings such as the count return; '--to previous' names the release before".to_owned()
+    });
+    spared.chain(count).collect()
 }
 
-/// The warning about the first `${NAME}` in the values of `env`.
-fn env_warning(definition: &Definition) -> Option<String> {
-    definition.app.env.0.iter().find_map(|(key, value)| {
-        let EnvValue::Text(text) = value else {
-            return None;
-        };
-        let name = built_in_reference(text, definition)?;
-        Some(format!(
-            "{key:.80} of 'env' has ${{{name:.80}}}, which is not expanded there; set it in 'cmd', which a shell runs"
-        ))
-    })
+/// The warning about the places that have a variable of the instance as `${NAME}`, in an app without `expand`. Other
+/// names may be meant for the program itself.
+fn expansion_warning(definition: &Definition) -> Option<String> {
+    let app = &definition.app;
+    if app.expand {
+        return None;
+    }
+    let mut texts: Vec<(String, &String)> = Vec::new();
+    let mut commands = vec![(String::new(), &app.args, Some(&app.env))];
+    let members = app.init.iter().chain(&app.sidecars);
+    commands.extend(members.map(|it| (format!(" of {}", it.name), &it.args, it.env.as_ref())));
+    commands.extend(
+        app.before_deploy
+            .iter()
+            .map(|it| (" of beforeDeploy".to_owned(), &it.args, None)),
+    );
+    for (owner, args, env) in commands {
+        if !args.iter().any(|arg| is_shell_command_flag(arg)) {
+            texts.extend(args.iter().map(|arg| (format!("'args'{owner}"), arg)));
+        }
+        let templates = env.into_iter().flat_map(Environment::templates);
+        texts.extend(templates.map(|(key, text)| (format!("{key:.80} in 'env'{owner}"), text)));
+    }
+    texts.extend(
+        app.files
+            .iter()
+            .map(|it| ("a path in 'files'".to_owned(), &it.path)),
+    );
+    let mut places: Vec<String> = texts
+        .into_iter()
+        .filter_map(|(place, text)| {
+            let name = variables(text).find(|name| is_variable_of_instance(name, definition))?;
+            Some(format!("${{{name:.80}}} in {place}"))
+        })
+        .collect();
+    places.dedup();
+    let n_more = places.len().saturating_sub(PLACES_MAX);
+    places.truncate(PLACES_MAX);
+    places.extend((n_more > 0).then(|| format!("{n_more} more")));
+    (!places.is_empty()).then(|| format!("not expanded: {}; set 'expand: true'", places.join(", ")))
 }
 
 /// Whether it is `-c`, alone or with other common options of a shell, as in `-ec`.
@@ -123,16 +172,14 @@ fn is_shell_command_flag(arg: &str) -> bool {
     })
 }
 
-/// The name in the first `${NAME}` of `text` that stands for the host, a port or an upstream. Other names may be meant
-/// for the program itself.
-fn built_in_reference<'a>(text: &'a str, definition: &Definition) -> Option<&'a str> {
-    text.split("${").skip(1).find_map(|rest| {
-        let (name, _) = rest.split_once('}')?;
-        let is_built_in = name == "HOST"
-            || is_port_variable(name)
-            || upstream_variables(&definition.upstreams).any(|(variable, _)| variable == name);
-        is_built_in.then_some(name)
-    })
+fn is_variable_of_instance(name: &str, definition: &Definition) -> bool {
+    matches!(
+        name,
+        "HOST" | "MESOS_TASK_ID" | SANDBOX_VARIABLE | SHARED_VARIABLE
+    ) || name.starts_with("MARATHON_APP_")
+        || is_port_variable(name)
+        || definition.app.env.0.contains_key(name)
+        || upstream_variables(&definition.upstreams).any(|(variable, _)| variable == name)
 }
 
 /// Whether it has the form of `PORT`, `PORTS`, `PORT0` or `PORT_HTTP`.

@@ -31,12 +31,16 @@
 //! | 16 | withdrawals, which take an instance out of the endpoints before it is killed, in [`Command::Transaction`]; in documents, stable ports, upstreams and shutdown delays |
 //! | 17 | in documents, config files, init steps and sidecars, `beforeDeploy`, `everyAgent`, canaries, and the progress of rollouts |
 //! | 18 | in documents, jobs with `clusters`, and runs that are placed in or by a peer cluster |
+//! | 19 | agents that go down only when their instances and attempts have ended, after [`Command::StartMaintenance`]; in documents, apps with `expand` |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 18;
+pub const FEATURE_LEVEL: u32 = 19;
+
+/// The level from which on maintenance waits for the ends of instances and attempts, and apps may have `expand`.
+pub const FEATURE_LEVEL_ROLLOUTS: u32 = 19;
 
 /// The level from which on runs move between clusters, and all masters know the callers of peers.
 pub const FEATURE_LEVEL_CLUSTERS: u32 = 18;

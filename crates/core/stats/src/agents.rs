@@ -73,7 +73,7 @@ impl AgentState {
             AgentPhase::Unreachable { .. } => Self::Unreachable,
             AgentPhase::Down { .. } => Self::Down,
             // This includes an agent that is being emptied for a maintenance window, since it is still offered.
-            AgentPhase::Registered if !agent.deactivated => Self::Active,
+            AgentPhase::Registered if agent.is_active() => Self::Active,
             AgentPhase::Registered => match agent.drain_progress() {
                 Some(DrainProgress::Draining) => Self::Draining,
                 Some(DrainProgress::Drained) => Self::Drained,

@@ -120,6 +120,23 @@ text_id!(
     /// as Mesos does.
     FrameworkId
 );
+
+impl FrameworkId {
+    /// What precedes the number in the ids of the framework that runs the instances of apps.
+    pub const SERVICES_PREFIX: &str = "regency-services-";
+    /// What precedes the number in the ids of the framework that runs the attempts of jobs.
+    pub const JOBS_PREFIX: &str = "regency-jobs-";
+
+    /// Whether it is the id of one of these two frameworks, which run in the leading master.
+    #[must_use]
+    pub fn is_builtin(&self) -> bool {
+        [Self::SERVICES_PREFIX, Self::JOBS_PREFIX]
+            .into_iter()
+            .filter_map(|prefix| self.as_str().strip_prefix(prefix))
+            .any(|number| number.parse::<u32>().is_ok())
+    }
+}
+
 text_id!(
     /// An agent's id: `<cluster id>-S<n>` for those of this cluster.
     AgentId

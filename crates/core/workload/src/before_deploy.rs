@@ -28,8 +28,10 @@ pub fn is_job(id: &str) -> bool {
 /// The progress of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RunStatus {
-    /// It waits or runs.
-    Unfinished,
+    /// It has no task.
+    Waiting,
+    /// Its task was launched.
+    Running,
     /// Its command exited with 0.
     Succeeded,
     /// The run ended in any other way, or is no longer known; with the cause.

@@ -18,12 +18,12 @@ pub const FAILOVER_TIMEOUT_SECS: u32 = 100 * 365 * 24 * 3600;
 /// The framework that runs the instances of all apps.
 pub const SERVICES: BuiltinFramework = BuiltinFramework {
     name: "marathon",
-    id_prefix: "regency-services-",
+    id_prefix: FrameworkId::SERVICES_PREFIX,
 };
 /// The framework that runs the attempts of all jobs.
 pub const JOBS: BuiltinFramework = BuiltinFramework {
     name: "metronome",
-    id_prefix: "regency-jobs-",
+    id_prefix: FrameworkId::JOBS_PREFIX,
 };
 
 /// Whether this is an id of a built-in framework, which no other framework may subscribe with.

@@ -40,12 +40,19 @@ pub struct ChangePlan {
     pub gates: Vec<String>,
     /// The reason why it would not start now, such as a lack of room or a missing secret.
     pub obstacle: Option<String>,
+    /// The tasks of jobs that would be killed to make room for it.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub preempts: usize,
     /// What would become of its persistent volumes.
     #[serde(skip_serializing_if = "VolumeChanges::is_empty")]
     pub volumes: VolumeChanges,
     /// Upstreams that lead nowhere, and labels that have no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+fn is_zero(n: &usize) -> bool {
+    *n == 0
 }
 
 /// The versions of an app that are kept, the newest first.

@@ -45,11 +45,13 @@ pub enum Ability {
     ConfigFiles,
     /// Runs init steps and sidecars.
     Members,
+    /// Replaces `${NAME}` in variables, arguments and paths.
+    Expansion,
 }
 
 impl Ability {
     /// All of them.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Docker,
         Self::DockerExecutors,
         Self::Images,
@@ -64,6 +66,7 @@ impl Ability {
         Self::SecretFiles,
         Self::ConfigFiles,
         Self::Members,
+        Self::Expansion,
     ];
 
     /// Abilities that an agent announces without enforcing them, if it was started without `--isolation`. It accepts
@@ -91,6 +94,7 @@ impl Ability {
             Self::SecretFiles => "secret-files",
             Self::ConfigFiles => "config-files",
             Self::Members => "members",
+            Self::Expansion => "expansion",
         }
     }
 
@@ -113,6 +117,7 @@ impl Ability {
             Self::SecretFiles => "a secret as a file",
             Self::ConfigFiles => "'files'",
             Self::Members => "'init' or 'sidecars'",
+            Self::Expansion => "'expand'",
         }
     }
 
@@ -126,7 +131,9 @@ impl Ability {
             Self::Rlimits => Some("'posix/rlimits' in --isolation"),
             Self::Capabilities => Some("'linux/capabilities' in --isolation"),
             Self::Ipc => Some("'namespaces/ipc' in --isolation"),
-            Self::SecretFiles | Self::ConfigFiles | Self::Members => Some("a newer release"),
+            Self::SecretFiles | Self::ConfigFiles | Self::Members | Self::Expansion => {
+                Some("a newer release")
+            }
             Self::ImageVolumes | Self::Networks | Self::Seccomp => None,
         }
     }

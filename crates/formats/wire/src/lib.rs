@@ -15,7 +15,7 @@
 //! - [`path`]: normalization of paths.
 //! - [`legacy`]: JSON forms of the endpoints that are older than the v1 API.
 //! - [`abilities`]: the features that a task needs of its agent.
-//! - [`config_files`], [`members`]: the parts of a task that Mesos lacks.
+//! - [`config_files`], [`members`], [`expansion`], [`app_volumes`]: the parts of a task that Mesos lacks.
 
 pub mod abilities;
 pub mod app_volumes;
@@ -23,6 +23,7 @@ pub mod check_options;
 pub mod config_files;
 pub mod content;
 pub mod events;
+pub mod expansion;
 pub mod flags;
 pub mod footprint;
 mod ids;

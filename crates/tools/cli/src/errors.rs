@@ -107,6 +107,22 @@ pub(crate) fn report_usage_error(error: &clap::Error, format: ErrorFormat) -> Ex
     format.report(&one_line(&error.to_string()), USAGE_ERROR)
 }
 
+/// Clap prints the program's version for `rollback web --version v1`, with success. This makes that a usage error.
+pub(crate) fn refuse_version_with_value(error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    let value = arguments.iter().skip_while(|it| *it != "--version").nth(1);
+    match value.map(|it| it.to_string_lossy()) {
+        Some(value) if error.kind() == ErrorKind::DisplayVersion && !value.starts_with('-') => {
+            clap::Error::raw(
+                ErrorKind::UnknownArgument,
+                format!(
+                    "--version prints the program's version and takes no value, but got '{value}'; see --to and --if-version in --help"
+                ),
+            )
+        }
+        _ => error,
+    }
+}
+
 /// Prints why a command failed.
 pub(crate) fn report_failure(error: &anyhow::Error, format: ErrorFormat) -> ExitCode {
     let mut io_errors = error

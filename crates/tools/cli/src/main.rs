@@ -231,6 +231,7 @@ fn main() -> ExitCode {
     let parsed = command
         .clone()
         .try_get_matches_from(&arguments)
+        .map_err(|error| errors::refuse_version_with_value(error, &arguments))
         .and_then(|matches| {
             // `None` unless the command has `--cluster`.
             let selection = ClusterSelection::from_matches(&matches)?;

@@ -1,7 +1,7 @@
 //! The parts of a request to `/v2`, from its path and parameters.
 
 use axum::http::Method;
-use regency_services::request::{KillMode, Request, TaskSelection, UpdateMode};
+use regency_services::request::{KillMode, Request, RollbackScope, TaskSelection, UpdateMode};
 use regency_services::{Error, PathId, Version};
 
 use super::RequestContext;
@@ -60,6 +60,14 @@ impl RequestContext {
             }
         };
         Ok(Request::Kill(tasks, mode))
+    }
+
+    pub(in crate::api) fn app_rollback(&self) -> Result<Request, Error> {
+        let scope = match self.parameters.bool_or("only", false)? {
+            true => RollbackScope::Only,
+            false => RollbackScope::Usual,
+        };
+        Ok(Request::RollBackApp(self.app_id()?, scope))
     }
 
     pub(in crate::api) fn deployment_removal(&self) -> Result<Request, Error> {

@@ -155,6 +155,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
         Request::CreateGroup(..) => "create_group",
         Request::UpdateGroup(..) => "update_group",
         Request::DeleteGroup(_) => "delete_group",
+        Request::RollBackApp(..) => "roll_back_app",
         Request::RollBack(_) => "roll_back_deployment",
         Request::Cancel(_) => "cancel_deployment",
     };

@@ -81,7 +81,10 @@ async fn with_warning(response: Response, names: &[String]) -> Result<Response, 
             .await
             .map_err(WorkloadError::unavailable)?;
         if let Ok(mut object @ Value::Object(_)) = serde_json::from_slice(&bytes) {
-            object["warnings"] = json!([warning]);
+            match &mut object["warnings"] {
+                Value::Array(earlier) => earlier.push(warning.into()),
+                none => *none = json!([warning]),
+            }
             bytes = object.to_string().into();
             head.headers.remove(CONTENT_LENGTH);
         }

@@ -236,6 +236,19 @@ fn add_app_routes(api: &mut RouteTable) {
     .returns::<DeploymentResult<'_>>(200)
     .accepts_dry_run();
     api.add(
+        "POST /regency/rollback/{*app} undo_app",
+        "Take back the last change of an app",
+    )
+    .writes(|request| request.app_rollback())
+    .query::<bool>(
+        "only",
+        "Only this app and those that wait for it, not its whole deployment.",
+    )
+    .query::<bool>("warnings", "Also name the apps that are spared.")
+    .query::<u32>("ifVersion", "Only if the newest version has this number.")
+    .returns::<DeploymentResult<'_>>(200)
+    .accepts_dry_run();
+    api.add(
         "GET /regency/autoscale/{*app} get_autoscale",
         "Get load and scaling decisions",
     )

@@ -198,6 +198,7 @@ impl WorkloadMaster {
             self.ok("PUT /v2/apps/site/canary?force=true", body).await;
         }
         let run = json!({"cmd": "true", "cpus": 99});
+        self.ok("PUT /v2/apps/site/created", run.clone()).await;
         let jobs = json!([
             {"id": "dump", "run": run},
             {"id": "backup", "run": run, "dependencies": [{"id": "dump", "condition": "done"}],
@@ -231,6 +232,7 @@ impl WorkloadMaster {
         let fixed = [
             ("{volume}", "site_web.1a2b3c4d"),
             ("promote/{app}", "promote/site/canary"),
+            ("rollback/{app}", "rollback/site/created"),
             ("{app}", "site/web"),
             ("{group}", "site"),
             ("jobs/{job}/resume", "jobs/paused/resume"),

@@ -98,6 +98,12 @@ impl EnvOptions {
 }
 
 impl Secrets {
+    /// The texts that hold their values.
+    pub(crate) fn texts_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let values = self.environment.iter_mut().map(|(_, value)| value);
+        self.lines.iter_mut().chain(values)
+    }
+
     /// Writes the file for `--env-file`, if one is needed, and returns that option.
     ///
     /// # Errors

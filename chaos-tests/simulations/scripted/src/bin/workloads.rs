@@ -7,11 +7,13 @@
 )]
 
 use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use regency_scripted::simulation::{Campaign, Profile, trace};
+use regency_mutants::{Mutant, Suite};
+use regency_scripted::simulation::{Campaign, Profile, hunt, trace};
 use regency_testkit::CampaignProgress;
 
 #[global_allocator]
@@ -38,6 +40,29 @@ struct Flags {
     /// Print the whole history of the first seed.
     #[arg(long)]
     trace: bool,
+    /// Hunt each defect of this suite with those seeds. Only in the copy of the tree that `mutants/run` builds.
+    #[arg(long, conflicts_with = "trace")]
+    mutants: bool,
+}
+
+fn hunt_all(seeds: &Range<u64>) -> ExitCode {
+    if !regency_mutants::IN_THE_PRODUCT {
+        eprintln!("this build has no defects; run chaos-tests/simulations/mutants/run workloads");
+        return ExitCode::FAILURE;
+    }
+    let mutants: Vec<_> = Mutant::for_suite(Suite::Workloads).collect();
+    let mut n_found = 0;
+    for mutant in &mutants {
+        let found = hunt(*mutant, seeds.clone());
+        n_found += usize::from(found.is_some());
+        println!(
+            "{}: {}",
+            mutant.name(),
+            found.as_deref().unwrap_or("SURVIVES")
+        );
+    }
+    println!("{n_found} of {} defects were found", mutants.len());
+    ExitCode::from(u8::from(n_found < mutants.len()))
 }
 
 fn main() -> ExitCode {
@@ -48,6 +73,9 @@ fn main() -> ExitCode {
     }
     let began = Instant::now();
     let seeds = flags.from..flags.from.saturating_add(flags.count);
+    if flags.mutants {
+        return hunt_all(&seeds);
+    }
     let progress = CampaignProgress::new(flags.count, "histories", began);
     let campaign = Campaign::run_parallel(flags.profile, seeds, flags.threads, |campaign| {
         if let Some(progress_line) = progress.advance(Instant::now()) {

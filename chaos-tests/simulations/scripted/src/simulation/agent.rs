@@ -9,6 +9,7 @@ use regency_leader_core::session::message::{
     InboundMessage, Instruction, Inventory, Launch, OutboundMessage, Reason, ResyncedTasks,
 };
 use regency_leader_core::session::{Action, Input, LeaderContext, Session};
+use regency_state::model::AgentPhase;
 use regency_state::{InventoryTask, LastStatus, RecoveredFramework, TaskReport, TaskSpec};
 use regency_types::{DurationMs, TaskState};
 use regency_wire::v1::{TaskInfo, task_status};
@@ -30,6 +31,12 @@ impl World {
         }
         let epoch = machine.checkpoint.epoch;
         let faults = machine.faults(self.wall);
+        if self
+            .agent(machine)
+            .is_some_and(|it| matches!(it.phase, AgentPhase::Down { .. }))
+        {
+            self.disconnect(at);
+        }
         self.machines[at].checkpoint.spec.set_faults(&faults);
         let mut session = match self.masters.leader.sessions.remove(&epoch) {
             Some(session) => session,
@@ -207,6 +214,16 @@ impl World {
             "the masters shut down the agent of {}",
             self.machines[at].name
         ));
+        let scheduled = self
+            .masters
+            .state
+            .scheduled_machine_of(&self.machines[at].checkpoint.spec);
+        if scheduled.is_some_and(|(_, it)| it.down) && !self.is_restored() {
+            // Its processes get their grace.
+            self.signal(at, SignalCause::Maintenance, |_| true);
+            self.machines[at].is_on = false;
+            return;
+        }
         self.signal(at, SignalCause::AgentShutdown, |_| true);
         self.machines[at].power_off(self.wall);
     }

@@ -5,7 +5,7 @@ use regency_services::view::bodies::RolloutGate;
 use regency_services::{Service, before_deploy};
 use serde_json::{Value, json};
 
-use super::definitions::{AppName, AppSpec, JobKind, JobSpec};
+use super::definitions::{AppName, AppSpec, Footprint, JobKind, JobSpec};
 use super::machine::{Machine, Workload};
 use super::masters::Proposer;
 use super::world::World;
@@ -24,7 +24,7 @@ pub(super) struct ApplicationFields {
     pub(super) promotes_itself: bool,
     /// Whether it has a file, an `init` step, and a sidecar with half of its cpus.
     pub(super) has_members: bool,
-    /// Whether the exporter needs a whole cpu, and so may find no room.
+    /// Whether the exporter or the database needs a whole cpu, and so may find no room.
     pub(super) is_large: bool,
 }
 
@@ -43,7 +43,7 @@ impl AppSpec {
     /// Thousandths of a cpu for one instance. The small ones fit into the half cpu that all others leave of an agent.
     pub(super) fn millicpus(&self) -> i64 {
         match self.name {
-            AppName::Db => 100,
+            AppName::Db if !self.fields().is_large => 100,
             AppName::Exporter if !self.fields().is_large => 200,
             _ => 1000,
         }
@@ -77,6 +77,7 @@ impl AppSpec {
             bid: None,
             is_preemptible: false,
             replaces_unreachable: false,
+            footprint: Footprint::SMALL,
         })
     }
 
@@ -87,14 +88,17 @@ impl AppSpec {
         };
         let cpus = self.millicpus() as f64 / if fields.has_members { 2000.0 } else { 1000.0 };
         let with_members = |member: Value| json!(fields.has_members.then_some([member]));
+        let mem = self.footprint.mem / if fields.has_members { 2 } else { 1 };
         app["cpus"] = json!(cpus);
+        app["mem"] = json!(mem);
         app["files"] =
             with_members(json!({"path": "app.conf", "text": "host ${HOST}", "expand": true}));
         app["init"] = with_members(json!({"name": "unpack", "cmd": "true"}));
-        app["sidecars"] = with_members(json!({"name": "shipper", "cmd": "true", "cpus": cpus}));
+        app["sidecars"] =
+            with_members(json!({"name": "shipper", "cmd": "true", "cpus": cpus, "mem": mem}));
         app["beforeDeploy"] = json!(
             self.migration_job()
-                .map(|job| json!({"args": [job.release.to_string()], "cpus": job.cpus}))
+                .map(|job| json!({"args": [job.release.to_string()], "cpus": job.cpus, "mem": job.footprint.mem}))
         );
         let delay = fields.promotes_itself.then_some(PROMOTION_SECONDS);
         app["canary"] = json!(

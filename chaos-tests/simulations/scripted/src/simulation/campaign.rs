@@ -246,6 +246,12 @@ mod campaigns {
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
+    fn rollbacks_drains_and_maintenance_keep_data_and_order_on_a_crowded_cluster() {
+        assert_holds(Profile::Together, 100);
+    }
+
+    #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn no_run_starts_in_two_clusters_and_each_ends_or_is_unknown() {
         assert_holds(Profile::Clusters, 40);
     }
@@ -254,7 +260,7 @@ mod campaigns {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::simulation::definitions::{APP_POOL, AppName, AppSpec, Program};
+    use crate::simulation::definitions::{APP_POOL, AppName, AppSpec, Footprint, Program};
     use crate::simulation::step::{AppStep, ClusterStep, MachineStep};
 
     #[test]
@@ -288,6 +294,7 @@ mod tests {
             depends_on_db: false,
             rolls_back: false,
             replaces_unreachable: false,
+            footprint: Footprint::SMALL,
         };
         let steps = [
             Step::Cluster(ClusterStep::AddAgent),

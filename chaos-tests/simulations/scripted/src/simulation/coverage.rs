@@ -137,6 +137,15 @@ const fn floors(profile: Profile) -> Floors {
             ("A4: an exporter stops last", 10),
             ("an old version replaces an instance", 20),
         ],
+        Profile::Together => &[
+            ("A5: an older release starts on a volume by an order", 20),
+            ("A6: an instance starts after its dependency", 250),
+            ("W1: a database returns to an earlier release", 5),
+            ("W3: a process outlives the start of maintenance", 50),
+            ("W4: a database returns to its agent", 15),
+            ("W4: memory alone is short", 15),
+            ("an app is rolled back", 200),
+        ],
         Profile::Clusters => &[
             ("C1: a run starts in a peer", 300),
             ("C1: a run starts elsewhere after a refusal", 20),
@@ -169,30 +178,41 @@ const fn floors(profile: Profile) -> Floors {
 const fn histories_min(profile: Profile) -> u64 {
     match profile {
         Profile::Mixed | Profile::DamagedApps => 400,
-        Profile::Databases | Profile::Workflows | Profile::Applications => 100,
+        Profile::Databases | Profile::Workflows | Profile::Applications | Profile::Together => 100,
         Profile::Contention | Profile::Discovery | Profile::Clusters | Profile::Sickness => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
     }
 }
 
-/// The number of histories in which each situation occurred.
+/// The number of histories in which each situation occurred, and in which each exemption applied.
 #[derive(Debug, Clone, Default)]
-pub struct Coverage(BTreeMap<&'static str, u64>);
+pub struct Coverage {
+    situations: BTreeMap<&'static str, u64>,
+    exemptions: BTreeMap<&'static str, u64>,
+}
 
 impl Coverage {
     /// Records a situation of a single history.
     pub(super) fn record(&mut self, situation: &'static str) {
-        self.0.insert(situation, 1);
+        self.situations.insert(situation, 1);
     }
 
-    /// Records the situations of another part of the same history.
+    pub(super) fn record_exemption(&mut self, exemption: &'static str) {
+        self.exemptions.insert(exemption, 1);
+    }
+
+    /// Records another part of the same history.
     pub(super) fn record_all(&mut self, part: &Self) {
-        self.0.extend(&part.0);
+        self.situations.extend(&part.situations);
+        self.exemptions.extend(&part.exemptions);
     }
 
     pub(super) fn add(&mut self, other: &Self) {
-        for (situation, n) in &other.0 {
-            *self.0.entry(situation).or_default() += n;
+        for (situation, n) in &other.situations {
+            *self.situations.entry(situation).or_default() += n;
+        }
+        for (exemption, n) in &other.exemptions {
+            *self.exemptions.entry(exemption).or_default() += n;
         }
     }
 
@@ -203,7 +223,7 @@ impl Coverage {
         n_histories: u64,
     ) -> impl Iterator<Item = String> {
         floors(profile).iter().filter_map(move |(situation, per_mille)| {
-            let n = self.0.get(situation).copied().unwrap_or(0);
+            let n = self.situations.get(situation).copied().unwrap_or(0);
             let floor = n_histories * per_mille / 1000;
             (n_histories >= histories_min(profile) && n < floor).then(|| format!("'{situation}' occurred in {n} histories, expected at least {floor}; widen the generator"))
         })
@@ -212,8 +232,12 @@ impl Coverage {
 
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .iter()
-            .try_for_each(|(situation, n)| writeln!(f, "{n:>8}  {situation}"))
+        for (situation, n) in &self.situations {
+            writeln!(f, "{n:>8}  {situation}")?;
+        }
+        for (exemption, n) in &self.exemptions {
+            writeln!(f, "{n:>8}  exempt from {exemption}")?;
+        }
+        Ok(())
     }
 }

@@ -89,6 +89,29 @@ pub(super) enum Program {
     FailsChecks,
 }
 
+/// What a task takes beside cpus.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Footprint {
+    pub(super) mem: i64,
+    /// The time that it needs from SIGTERM to its end.
+    pub(super) stop_seconds: u64,
+}
+
+impl Footprint {
+    /// Never in the way.
+    pub(super) const SMALL: Self = Self {
+        mem: 32,
+        stop_seconds: 2,
+    };
+
+    fn add_fields(self, definition: &mut Value) {
+        definition["mem"] = json!(self.mem);
+        if self.stop_seconds > Self::SMALL.stop_seconds {
+            definition["taskKillGracePeriodSeconds"] = json!(self.stop_seconds);
+        }
+    }
+}
+
 /// One version of an app.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct AppSpec {
@@ -109,6 +132,7 @@ pub(super) struct AppSpec {
     pub(super) application: Option<ApplicationFields>,
     /// Whether its owner has set times in `unreachableStrategy`.
     pub(super) replaces_unreachable: bool,
+    pub(super) footprint: Footprint,
 }
 
 impl AppSpec {
@@ -136,7 +160,7 @@ impl AppSpec {
     pub(super) fn json(&self) -> Value {
         let mut app = json!({
             "id": self.name.path(), "cmd": self.release.to_string(), "instances": self.instances, "role": self.pool,
-            "cpus": 1, "mem": 32, "portDefinitions": [], "backoffSeconds": 4, "backoffFactor": 2, "maxLaunchDelaySeconds": 60,
+            "cpus": 1, "portDefinitions": [], "backoffSeconds": 4, "backoffFactor": 2, "maxLaunchDelaySeconds": 60,
             "upgradeStrategy": {
                 "minimumHealthCapacity": self.minimum_percent as f64 / 100.0,
                 "maximumOverCapacity": self.over_percent as f64 / 100.0,
@@ -180,6 +204,7 @@ impl AppSpec {
             app["unreachableStrategy"] =
                 json!({"inactiveAfterSeconds": 20, "expungeAfterSeconds": 60});
         }
+        self.footprint.add_fields(&mut app);
         self.add_application_fields(&mut app);
         app
     }
@@ -215,6 +240,9 @@ impl fmt::Display for AppSpec {
         }
         if self.fields().n_canaries > 0 {
             write!(f, ", {} canaries", self.fields().n_canaries)?;
+        }
+        if self.footprint != Footprint::SMALL {
+            write!(f, ", {:?}", self.footprint)?;
         }
         if self.pool != APP_POOL {
             write!(f, ", in {}", self.pool)?;
@@ -278,6 +306,7 @@ pub(super) struct JobSpec {
     pub(super) is_preemptible: bool,
     /// Whether its owner has set `retryLostAfterSeconds`.
     pub(super) replaces_unreachable: bool,
+    pub(super) footprint: Footprint,
 }
 
 impl JobSpec {
@@ -300,9 +329,10 @@ impl JobSpec {
 
     pub(super) fn json(&self) -> Value {
         let mut job = json!({"id": self.id(), "run": {
-            "args": [self.release.to_string()], "cpus": self.cpus, "mem": 32, "priority": self.priority,
+            "args": [self.release.to_string()], "cpus": self.cpus, "priority": self.priority,
             "retries": {"count": self.retries}, "preemptible": self.is_preemptible,
         }});
+        self.footprint.add_fields(&mut job["run"]);
         if self.pool == Some(APP_POOL) {
             job["run"]["role"] = json!(APP_POOL);
         } else if let Some(pool) = self.pool {

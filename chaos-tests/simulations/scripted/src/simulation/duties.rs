@@ -102,7 +102,7 @@ impl World {
                 .overdue(state, *now, leader.planner.awaited_agents()),
             *now,
         ));
-        commands.extend(maintenance::drained_commands(state));
+        commands.extend(maintenance::drained_commands(state, *now));
         commands.extend(maintenance::evacuation_commands(
             state,
             self.wall,

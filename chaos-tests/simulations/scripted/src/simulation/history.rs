@@ -12,7 +12,7 @@ use regency_workload::restore::DrainRelease;
 use super::applications::ApplicationFields;
 use super::checkers::{Event, recovery, silence};
 use super::comparison;
-use super::definitions::{AppName, AppSpec, JobKind, PoolSpec, Program};
+use super::definitions::{AppName, AppSpec, Footprint, JobKind, PoolSpec, Program};
 use super::federation::Federation;
 use super::machine::{Process, WHOLE_CPUS, Workload};
 use super::profile::Profile;
@@ -68,6 +68,7 @@ impl World {
             | Profile::Discovery
             | Profile::Sickness
             | Profile::Applications
+            | Profile::Together
             | Profile::Clusters => {}
             Profile::Preemption => {
                 self.finish_work();
@@ -259,15 +260,21 @@ impl World {
             if self.is_at_canary(name) {
                 self.change_app("ann", &AppStep::PassGate(name));
             }
-            // A large exporter leaves no room for the largest jobs.
+            // A large exporter leaves no room for the largest jobs. New machines do not help an instance that is tied
+            // to a full one.
+            let is_tied = matches!(name, AppName::Db | AppName::Exporter);
             let is_broken = |it: &AppSpec| {
-                it.program != Program::Serves || it.fields().is_large || self.has_failed_gate(name)
+                it.program != Program::Serves
+                    || it.fields().is_large
+                    || (is_tied && it.footprint.mem > Footprint::SMALL.mem)
+                    || self.has_failed_gate(name)
             };
             if let Some(app) = self.wanted(name).filter(is_broken) {
                 let repaired = AppSpec {
                     release: app.release + REPAIRED_RELEASE,
                     program: Program::Serves,
                     rolls_back: false,
+                    footprint: Footprint::SMALL,
                     application: app.application.map(|_| ApplicationFields::default()),
                     ..app
                 };

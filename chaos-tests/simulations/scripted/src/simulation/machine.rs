@@ -16,7 +16,7 @@ use regency_wire::abilities::{self, Ability};
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::task_status::Reason;
 
-use super::definitions::{AppName, AppSpec, JobKind, JobSpec, Program};
+use super::definitions::{AppName, AppSpec, Footprint, JobKind, JobSpec, Program};
 use crate::cluster::agent_info;
 
 pub(super) const RESOURCES: &str = "cpus:4.5;mem:1000;disk:1000;ports:[8000-8009]";
@@ -24,8 +24,7 @@ const WHOLE_RESOURCES: &str = "cpus:4;mem:1000;disk:1000;ports:[8000-8099]";
 /// The cpus of an agent that jobs can use.
 pub(super) const WHOLE_CPUS: u64 = 4;
 pub(super) const SELF_TEST_INTERVAL_MS: u64 = 10_000;
-/// The time from SIGTERM to the end of a process.
-pub(super) const GRACE_MS: u64 = 2_000;
+pub(super) const MEM: i64 = 1000;
 
 /// The program of a process.
 #[derive(Debug, Clone, Copy)]
@@ -125,9 +124,15 @@ impl Process {
 
     /// Lets it run until `wall`. Returns what has happened to it.
     pub(super) fn advance(&mut self, wall: WallTime) -> Option<&'static str> {
+        let footprint = match self.workload {
+            Workload::App(app) => app.footprint,
+            Workload::Job(job) => job.footprint,
+            Workload::Outside => Footprint::SMALL,
+        };
+        let stop_ms = footprint.stop_seconds * 1000;
         let (state, event) = match self.workload {
             _ if !self.is_alive() => return None,
-            _ if self.signalled.is_some_and(|it| it.0 + GRACE_MS <= wall.0) => {
+            _ if self.signalled.is_some_and(|it| it.0 + stop_ms <= wall.0) => {
                 (TaskState::Killed, "ends")
             }
             Workload::App(app) if app.program == Program::Crashes => (TaskState::Failed, "crashes"),

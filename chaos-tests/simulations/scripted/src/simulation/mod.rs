@@ -10,7 +10,7 @@
 //! | `world`, `history`, `inspection` | the clock and the order of all these, the phases of one history, and the wait for what lasts |
 //! | `federation` | three such clusters as peers, the links between them, and their rules |
 //! | `reports` | the product's reasons for waiting work |
-//! | `checkers`, `comparison`, `coverage`, `campaign` | the rules, the situations that must occur, and many histories |
+//! | `checkers`, `comparison`, `coverage`, `campaign`, `mutants` | the rules, the situations that must occur, many histories, and the defects that they must find |
 
 mod agent;
 mod applications;
@@ -26,6 +26,7 @@ mod history;
 mod inspection;
 mod machine;
 mod masters;
+mod mutants;
 mod operations;
 mod outside;
 mod profile;
@@ -39,4 +40,5 @@ mod world;
 
 pub use campaign::{Campaign, trace};
 pub use coverage::Coverage;
+pub use mutants::hunt;
 pub use profile::Profile;

@@ -13,6 +13,7 @@ use serde_json::json;
 use super::checkers::{Event, Order};
 use super::machine::{Machine, RESOURCES};
 use super::masters::{Masters, Proposer};
+use super::profile::Profile;
 use super::provider::AGENT_GROUP;
 use super::step::{ClusterStep, MachineStep};
 use super::world::World;
@@ -124,11 +125,24 @@ impl World {
                     Command::StartMaintenance(StartMaintenance { machines }),
                     "maintenance starts",
                 )?;
-                self.change_machine(at, MachineStep::PowerOff);
             }
         }
         self.emit(Event::Ordered(Order::Machine(&self.machines[at], step)));
+        if step == MachineStep::StartMaintenance {
+            self.begin_maintenance(at);
+        }
         Some(())
+    }
+
+    /// The agent hears of it and confirms that, if it can. Only in `together` does the operator then wait for its processes.
+    fn begin_maintenance(&mut self, at: usize) {
+        self.exchange(at);
+        self.exchange(at);
+        if self.profile != Profile::Together {
+            self.change_machine(at, MachineStep::PowerOff);
+        } else if self.machines[at].alive().next().is_some() {
+            self.count("W3: a process outlives the start of maintenance");
+        }
     }
 
     fn operate(&mut self, command: Command, situation: &'static str) -> Option<()> {
@@ -225,6 +239,7 @@ impl World {
                     "all masters are lost; regency snapshot restore backup{n}"
                 ));
                 self.replace_masters(self.backups[n].clone());
+                self.last_restore = self.wall;
                 self.emit(Event::Restored(n));
             }
             ClusterStep::Release(mode) => self.release(mode)?,

@@ -35,6 +35,9 @@ pub enum Profile {
     Clusters,
     /// The histories of `mixed`, on machines that fall sick and recover.
     Sickness,
+    /// Applications and jobs on a crowded cluster, with rollbacks, drains and maintenance. The database competes for cpus,
+    /// memory is scarce, and processes are slow to stop.
+    Together,
 }
 
 impl Profile {
@@ -51,6 +54,7 @@ impl Profile {
                 | Self::Applications
                 | Self::Clusters
                 | Self::Sickness
+                | Self::Together
         )
     }
 
@@ -61,7 +65,8 @@ impl Profile {
             | Self::Databases
             | Self::Discovery
             | Self::Applications
-            | Self::Sickness => &POOLS,
+            | Self::Sickness
+            | Self::Together => &POOLS,
             Self::Contention => &SHARED_POOLS,
             _ => &ALL_POOLS,
         }

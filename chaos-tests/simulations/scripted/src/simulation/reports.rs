@@ -98,9 +98,9 @@ impl World {
     }
 
     /// The obstacle in the `plan` of a new app with one instance of one cpu.
-    pub(super) fn app_plan_obstacle(&self, pool: &str) -> Option<String> {
+    pub(super) fn app_plan_obstacle(&self, pool: &str, mem: i64) -> Option<String> {
         let masters = &self.masters;
-        let app = json!({"id": "/copy", "cmd": "copy", "role": pool, "cpus": 1, "mem": 32, "portDefinitions": []});
+        let app = json!({"id": "/copy", "cmd": "copy", "role": pool, "cpus": 1, "mem": mem, "portDefinitions": []});
         let context = service_engine::context(masters.now, self.wall);
         let plan = AppRequest::CreateApp(app)
             .plan(&masters.apps, context)

@@ -2,7 +2,9 @@
 
 use regency_api::jobs::{Run, RunState};
 use regency_jobs::request::Request as JobRequest;
-use regency_services::request::{Context, KillMode, Request, TaskSelection, UpdateMode};
+use regency_services::request::{
+    Context, KillMode, Request, RollbackScope, TaskSelection, UpdateMode,
+};
 use regency_state::model::Task;
 use regency_workload::Unrestricted;
 use serde_json::{Value, json};
@@ -37,6 +39,7 @@ impl World {
                 self.request(user, &request, "apps are applied")?;
                 apps.iter()
                     .for_each(|it| self.emit(Event::Ordered(Order::Define(it.name))));
+                self.emit(Event::Applied(apps));
             }
             AppStep::ApplyGroup(apps) => {
                 let body = json!({"apps": self.app_file(user, "a group file", apps)});
@@ -52,6 +55,7 @@ impl World {
                 changed
                     .into_iter()
                     .for_each(|it| self.emit(Event::Ordered(Order::Define(it))));
+                self.emit(Event::Applied(apps));
             }
             AppStep::CreateDamaged(body) => {
                 self.log(format_args!("{user} creates the app {body}"));
@@ -81,6 +85,16 @@ impl World {
                 self.emit(Event::Ordered(Order::Adjust));
             }
             AppStep::PassGate(name) => self.pass_gate(user, *name)?,
+            AppStep::RollBack(name) => {
+                self.log(format_args!("{user}: regency service rollback {name}"));
+                let request = Request::RollBackApp(name.id().clone(), RollbackScope::Usual);
+                for changed in self.request(user, &request, "an app is rolled back")? {
+                    self.emit(Event::Ordered(match changed == *name {
+                        true => Order::Define(changed),
+                        false => Order::TakeAlong(changed),
+                    }));
+                }
+            }
             AppStep::UndoDeployment(name) => {
                 let request = Request::RollBack(service(name)?.deployment.clone()?);
                 self.log(format_args!("{user} undoes the deployment of {name}"));
@@ -201,6 +215,8 @@ impl World {
             .inspect_err(|it| self.emit(Event::AppRefused(it)));
         let plan = self.accepted(result, situation)?;
         self.write(plan.writes);
+        let database = self.service(AppName::Db).and_then(|it| it.definition());
+        self.first_database = self.first_database.or(database.map(|it| it.created));
         let is_changed = |name: &AppName| {
             plan.deployment
                 .changes

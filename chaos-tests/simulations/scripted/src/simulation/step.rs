@@ -68,6 +68,8 @@ pub(super) enum AppStep {
     Restart(AppName),
     /// Promotes its canary, or applies its file again after a failed migration.
     PassGate(AppName),
+    /// `regency service rollback`.
+    RollBack(AppName),
     UndoDeployment(AppName),
     ReturnToVersion(AppName),
     Remove(AppName),

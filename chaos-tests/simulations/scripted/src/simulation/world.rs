@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
 
+use regency_services::Version;
 use regency_state::model::{Agent, Task};
 use regency_state::{
     ClaimChange, Command, DocumentWrite, Proposal, State, Verdict, WriteDocuments,
@@ -35,6 +36,9 @@ pub(super) struct World {
     pub(super) masters: Masters,
     pub(super) machines: Vec<Machine>,
     pub(super) backups: Vec<State>,
+    pub(super) last_restore: WallTime,
+    /// The version that created the first database of the history.
+    pub(super) first_database: Option<Version>,
     /// The program of each command.
     pub(super) releases: BTreeMap<String, Workload>,
     /// By id.
@@ -76,6 +80,8 @@ impl World {
             masters: Masters::default(),
             machines: Vec::new(),
             backups: Vec::new(),
+            last_restore: WallTime(0),
+            first_database: None,
             releases: BTreeMap::new(),
             workflow_jobs: BTreeMap::new(),
             outside: None,
@@ -163,7 +169,7 @@ impl World {
         let before = self.n_entries;
         let is_urgent = self.run_allocator();
         self.run_outside();
-        if self.profile == Profile::Applications {
+        if matches!(self.profile, Profile::Applications | Profile::Together) {
             self.run_before_deploy();
         }
         let has_news = self.run_services() | self.run_jobs();
@@ -337,6 +343,22 @@ impl World {
 
     pub(super) fn count(&self, situation: &'static str) {
         self.outcome.borrow_mut().coverage.record(situation);
+    }
+
+    /// Records that a checker has left something unjudged, for a reason of `docs/contributing/testing-workloads.md`.
+    pub(super) fn exempt(&self, exemption: &'static str) {
+        self.outcome
+            .borrow_mut()
+            .coverage
+            .record_exemption(exemption);
+    }
+
+    /// Returns `applies`, and records the exemption if it does.
+    pub(super) fn exempt_if(&self, applies: bool, exemption: &'static str) -> bool {
+        if applies {
+            self.exempt(exemption);
+        }
+        applies
     }
 
     pub(super) fn log(&self, line: fmt::Arguments<'_>) {

@@ -370,6 +370,7 @@ fn agent(rng: &mut Rng) -> Agent {
         suspect_since: rng.maybe(time),
         awaits_inventory: rng.chance(20),
         deactivated: rng.chance(50),
+        is_going_down: rng.chance(10),
         evacuation: super::evacuation(rng),
         drain: rng.maybe(drain),
         inverse_offer_answers: rng

@@ -69,7 +69,8 @@ impl JobRunner for AppJobs<'_> {
             return RunStatus::Failed("its run was removed, so its result is unknown".to_owned());
         };
         let cause = match run.end.map(|end| end.outcome) {
-            None => return RunStatus::Unfinished,
+            None if run.active.is_empty() => return RunStatus::Waiting,
+            None => return RunStatus::Running,
             Some(Outcome::Succeeded) => return RunStatus::Succeeded,
             Some(Outcome::TimedOut) => Some("it took longer than its timeoutSeconds".to_owned()),
             Some(Outcome::Stopped) => run

@@ -79,6 +79,13 @@ impl RequestPlanner<'_> {
                 self.cx.state.feature_level(),
             )?;
         }
+        if job.run.expand {
+            Error::require_level(
+                "'expand'",
+                regency_state::FEATURE_LEVEL_ROLLOUTS,
+                self.cx.state.feature_level(),
+            )?;
+        }
         if job.run.remove_after_seconds.is_some() {
             Error::require_level(
                 "'removeAfterSeconds'",

@@ -262,6 +262,10 @@ pub(crate) struct RunSpec {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-metronome" = false))]
     pub(crate) files: Vec<ConfigFile>,
+    /// Whether each `${NAME}` in `env`, `args` and the paths of `files` is replaced by that variable of the task.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schemars(extend("x-metronome" = false))]
+    pub(crate) expand: bool,
     /// The clusters in which it may run. Each run starts in the first that has room.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-metronome" = false))]
@@ -305,6 +309,7 @@ impl Default for RunSpec {
             remove_after_seconds: None,
             upstreams: Upstreams::default(),
             files: Vec::new(),
+            expand: false,
             clusters: Vec::new(),
         }
     }

@@ -2,7 +2,7 @@
 
 use regency_api::jobs::Applied;
 use regency_api::plan::ChangePlan;
-use regency_planner::Trial;
+use regency_planner::{Preemptor, Trial};
 use regency_state::State;
 use regency_workload::preview::{FieldBudget, author_change};
 use regency_workload::{Denial, RunAs};
@@ -35,14 +35,17 @@ impl<'a> View<'a> {
             let id = JobId::new(&job.id).ok()?;
             let old = self.catalog.definition(&id);
             let new = catalog_after.definition(&id)?;
-            let obstacle = match check_launch(&new.run_as()) {
-                Err(denial) => Some(denial.to_string()),
-                Ok(()) => view_after.obstacle_in_trial(&mut trial, new),
+            let (obstacle, preempts) = match check_launch(&new.run_as()) {
+                Err(denial) => (Some(denial.to_string()), 0),
+                Ok(()) => trial.preempting(Preemptor::Run(new.job.run.priority), |trial| {
+                    view_after.obstacle_in_trial(trial, new)
+                }),
             };
             let mut plan = ChangePlan {
                 id: job.id.clone(),
                 action: if old.is_some() { "update" } else { "create" }.to_owned(),
                 obstacle,
+                preempts,
                 ..ChangePlan::default()
             };
             if let Some(old) = old

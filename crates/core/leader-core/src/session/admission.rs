@@ -239,7 +239,10 @@ pub fn admit(state: &State, leader: LeaderContext, attach: &AttachRequest) -> Ad
         ));
     }
     let machine = state.scheduled_machine_of(&attach.spec);
-    if let Some((name, _)) = machine.filter(|(_, machine)| machine.down) {
+    let is_going_down = state
+        .agent_of_epoch(attach.epoch)
+        .is_some_and(|it| it.is_going_down);
+    if let Some((name, _)) = machine.filter(|(_, machine)| machine.down && !is_going_down) {
         return refuse_permanently(format!(
             "machine {name} is down for maintenance; start the agent again, as it is, when it is up"
         ));

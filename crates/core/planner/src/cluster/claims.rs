@@ -118,6 +118,16 @@ impl<'a> Cluster<'a> {
         Some(parts)
     }
 
+    /// Whether no task uses the room of a claim that is not in the model yet.
+    pub(crate) fn is_free_now(&self, claim: &Claim) -> bool {
+        let mut parts = self.parts_of(claim).into_iter().flatten();
+        parts.all(|(index, part)| {
+            self.nodes[index]
+                .unclaimed_room(Horizon::Now)
+                .contains(&part)
+        })
+    }
+
     /// Adds a stored claim if it is still valid, and returns whether it was added. A claim of either kind is valid only
     /// while tasks may be placed on all of its agents.
     pub(crate) fn add_claim(&mut self, claim: &'a Claim) -> bool {

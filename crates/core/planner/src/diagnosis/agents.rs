@@ -85,7 +85,7 @@ impl<'a> Cluster<'a> {
         let is_agent_available = misses.iter().any(|(_, node, _)| node.agent.id == agent.id);
         let obstacle = if is_agent_available {
             "and are in use"
-        } else if agent.is_registered() && agent.deactivated {
+        } else if agent.is_registered() && !agent.is_active() {
             "which is drained or deactivated; see 'regency agents list'"
         } else {
             "which is not available"

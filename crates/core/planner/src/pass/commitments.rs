@@ -112,6 +112,7 @@ impl<'a> Pass<'_, 'a> {
         if !has_role {
             return;
         }
+        let is_occupied = claim.offers().next().is_none() && !self.cluster.is_free_now(claim);
         // The model refuses a claim that has become invalid, for example because one of its agents takes no more tasks.
         let is_added = self.cluster.add_claim(claim);
         if is_added && claim.is_assured {
@@ -125,8 +126,10 @@ impl<'a> Pass<'_, 'a> {
             let promised = self
                 .queue
                 .promised_by_owner
-                .entry(Owner::from_text(&claim.owner));
-            promised.or_default().claimed_cpus = cpus.sum();
+                .entry(Owner::from_text(&claim.owner))
+                .or_default();
+            promised.claimed_cpus = cpus.sum();
+            promised.is_claim_occupied = is_occupied;
         }
     }
 

@@ -86,13 +86,26 @@ pub(super) struct PromisedRoom {
     pub(super) offered: Vec<(Option<NodeIndex>, Resources)>,
     /// The cpus of a run's claim, if that is assured: its room is free once pending kills and offers have ended.
     pub(super) claimed_cpus: Milli,
+    /// Whether tasks have yet to leave the room of that claim.
+    pub(super) is_claim_occupied: bool,
 }
 
 impl PromisedRoom {
     /// Reduces a demand by the tasks that fit into this room. With 2 cpus per task, offers for one task and a claim of
-    /// 6 cpus reduce it by 4.
-    pub(super) fn deduct_from(&self, demand: &mut Demand<'_>, cpus_per_task: Milli) {
-        let n_claimed = self.claimed_cpus.0 / cpus_per_task.0.max(1);
+    /// 6 cpus reduce it by 4. A claim on occupied room does not reduce a demand that can launch without a claim: it
+    /// gives way to room that is free now.
+    pub(super) fn deduct_from(
+        &self,
+        demand: &mut Demand<'_>,
+        cpus_per_task: Milli,
+        n_roles: usize,
+    ) {
+        let gives_way = self.is_claim_occupied && !needs_claim(demand, n_roles);
+        let n_claimed = if gives_way {
+            0
+        } else {
+            self.claimed_cpus.0 / cpus_per_task.0.max(1)
+        };
         let n_promised = self.offered.len() + n_claimed as usize;
         demand.count = demand.count.saturating_sub(n_promised);
         demand.restart.n_lacking = demand.restart.n_lacking.saturating_sub(n_promised);
@@ -270,19 +283,20 @@ impl<'a> LaneState<'a> {
         cluster.place(self.placement_request(role)?, rules).ok()
     }
 
-    /// Whether the demand needs a claim. A direct launch places one task in the free room of one role. That is not
-    /// enough to choose among roles, start a gang (tasks that must start together), bid, or replace a serving instance.
     pub(super) fn must_claim_before_launch(&self) -> bool {
         let demand = self.current_demand.as_ref();
-        self.roles.len() > 1
-            || demand.is_some_and(|demand| {
-                demand.is_gang || demand.bidder.is_some() || demand.restart.predecessor.is_some()
-            })
+        demand.is_some_and(|demand| needs_claim(demand, self.roles.len()))
     }
 
     pub(super) fn has_further_demands(&mut self) -> bool {
         self.further_demands.peek().is_some()
     }
+}
+
+/// Whether a demand needs a claim. A direct launch places one task in the free room of one role. That is not enough to
+/// choose among roles, start a gang (tasks that must start together), bid, or replace a serving instance.
+fn needs_claim(demand: &Demand<'_>, n_roles: usize) -> bool {
+    n_roles > 1 || demand.is_gang || demand.bidder.is_some() || demand.restart.predecessor.is_some()
 }
 
 /// The number of a demand's tasks that one claim can have. A gang starts together, so it claims all of them. Any other

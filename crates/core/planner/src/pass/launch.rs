@@ -139,6 +139,7 @@ impl<'a> Pass<'_, 'a> {
         lane.add_task_to_shapes(&self.cluster, node_index, resources);
         if let Some(demand) = &mut lane.current_demand {
             demand.count -= 1;
+            demand.n_tied_to_agents = demand.n_tied_to_agents.saturating_sub(1);
             if demand.may_borrow_guarantees {
                 self.cluster
                     .count_as_preemptible(PoolName::from_role(role), resources);

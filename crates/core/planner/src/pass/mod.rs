@@ -15,7 +15,7 @@
 //! |---|---|---|
 //! | | `outline` | calls the steps below |
 //! | 1 | `commitments` | adds the offers and claims of earlier passes to the model |
-//! | 2 | `restart`, `every_agent`, `volumes` | serves the apps that need not wait for a turn |
+//! | 2 | `restart`, `tied_instances`, `volumes` | serves the apps that need not wait for a turn |
 //! | 3 | `admission` | queues the remaining work |
 //! | 4 | `turn` | serves one app or run at a time, with the first of these steps that is possible: |
 //! | 4a | `launch` | launches a task now |
@@ -29,7 +29,6 @@ mod admission;
 mod assured_claim;
 mod commitments;
 mod decisions;
-mod every_agent;
 mod finish;
 mod lane;
 mod launch;
@@ -41,6 +40,7 @@ mod outline;
 mod preempt;
 mod queue;
 mod restart;
+mod tied_instances;
 mod turn;
 mod volumes;
 mod waiting;

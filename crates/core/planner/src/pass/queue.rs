@@ -189,7 +189,7 @@ impl<'a> LaneQueue<'a> {
                 .promised_by_owner
                 .remove(&demand.owner)
                 .unwrap_or_default();
-            promised.deduct_from(&mut demand, cpus_per_task);
+            promised.deduct_from(&mut demand, cpus_per_task, lane.roles.len());
             if !is_app {
                 // The offered tasks are about to launch, so they already count against their submitter.
                 *self.n_running.entry(lane.submitter).or_default() += promised.offered.len();

@@ -14,7 +14,7 @@ mod preview;
 use regency_resources::Resources;
 use regency_state::model::Task;
 
-use crate::cluster::{Cluster, Node, NodeIndex, PoolName, QuotaConsumer};
+use crate::cluster::{Cluster, Node, NodeIndex, PoolName, QuotaConsumer, VictimIndex};
 use crate::owner::Owner;
 use crate::shape::Shape;
 
@@ -29,6 +29,19 @@ pub struct Trial<'a> {
     /// The nesting depth of `all_or_none`. At zero, the undo log is no longer needed.
     transaction_depth: usize,
     visits_left: usize,
+    /// As what previews may preempt; `None` if they may not.
+    preemptor: Option<Preemptor>,
+    /// The most tasks that one preview has preempted since [`Self::preempting`] began.
+    n_preempted: usize,
+}
+
+/// Work for which tasks of jobs may be killed.
+#[derive(Debug, Clone, Copy)]
+pub enum Preemptor {
+    /// An app.
+    App,
+    /// A run with this priority.
+    Run(u8),
 }
 
 /// A change of the model, with what is needed to undo it.
@@ -42,6 +55,8 @@ enum TrialChange<'a> {
     CountedAsPreemptible(PoolName<'a>, Resources),
     /// The resources of this task were freed.
     Vacated(&'a Task),
+    /// The resources of these victims were freed.
+    Preempted(Vec<VictimIndex>),
 }
 
 /// Tasks of one shape that need room.
@@ -84,6 +99,8 @@ impl<'a> Trial<'a> {
             undo_log: Vec::new(),
             transaction_depth: 0,
             visits_left: VISITS_MAX,
+            preemptor: None,
+            n_preempted: 0,
         }
     }
 
@@ -152,6 +169,7 @@ impl<'a> Trial<'a> {
             TrialChange::CountedAsPreemptible(pool, resources) => {
                 cluster.undo_count_as_preemptible(pool, &resources)
             }
+            TrialChange::Preempted(victims) => cluster.undo_kills(&victims),
             TrialChange::Vacated(task) => cluster.count_as_running(task),
             TrialChange::Placed(consumer, node_index, resources) => {
                 cluster.count_as_unused(consumer, node_index, &resources);

@@ -3,11 +3,59 @@
 //! The tasks are placed in a `Trial`, a what-if copy of the cluster, so nothing is launched.
 
 use super::placement::{PlacementOutcome, fit_visits, room_rules};
-use super::{Obstacle, PendingTasks, Trial};
+use super::{Obstacle, PendingTasks, Preemptor, Trial, TrialChange};
 use crate::cause::Rival;
 use crate::placement::PlacementRequest;
+use crate::shape::Shape;
+
+/// The cost of a search for victims, in visits of each node.
+const PREEMPTION_VISITS: usize = 200;
 
 impl<'a> Trial<'a> {
+    /// Runs `previews`, which may preempt as the planner would. Also returns the most tasks that one of them preempted.
+    pub fn preempting<T>(
+        &mut self,
+        preemptor: Preemptor,
+        previews: impl FnOnce(&mut Self) -> T,
+    ) -> (T, usize) {
+        self.preemptor = Some(preemptor);
+        let result = previews(self);
+        self.preemptor = None;
+        (result, std::mem::take(&mut self.n_preempted))
+    }
+
+    /// Frees the room of the victims that the planner would choose for `count` more tasks, and returns how many tasks
+    /// of theirs it kills.
+    fn preempt(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        shapes: &[Shape<'a>],
+        count: usize,
+    ) -> Option<usize> {
+        let run_priority = match self.preemptor? {
+            Preemptor::App => None,
+            Preemptor::Run(priority) => Some(priority),
+        };
+        shapes.iter().find_map(|shape| {
+            let request = PlacementRequest::up_to(count, shape);
+            if !self.cluster.has_victims_for(request.pool(), run_priority) {
+                return None;
+            }
+            self.spend_visits(self.cluster.nodes.len() * PREEMPTION_VISITS)
+                .ok()?;
+            let (kills, _) = self
+                .cluster
+                .preempt_for(request, run_priority, room_rules(tasks))?;
+            let victims: Vec<_> = kills.into_iter().map(|(victim, _)| victim).collect();
+            let n_tasks = victims
+                .iter()
+                .map(|it| self.cluster.attempts.victims[*it].tasks.len())
+                .sum();
+            self.undo_log.push(TrialChange::Preempted(victims));
+            Some(n_tasks)
+        })
+    }
+
     /// Places tasks one by one on the agents in use. If not all fit, returns how many do and the cause.
     /// `may_see` decides whether that text may name an app, run, pool or framework that is in the way.
     pub fn preview(
@@ -18,15 +66,26 @@ impl<'a> Trial<'a> {
         // Resources that are kept for work ahead of these tasks in their pool are not free for them.
         self.cluster.mark_claims_ahead_of(&tasks.owner);
         // A gang starts whole or not at all, which would hide how many of its tasks fit.
-        let without_gangs = PendingTasks {
+        let mut without_gangs = PendingTasks {
             gang_size: 1,
             ..tasks.clone()
         };
         // A shape is what one task needs of an agent, and there is one for each role in which the tasks may run.
         // Placing a task also records it in its shape, so the shapes are copied.
         let mut shapes = tasks.shapes.clone();
-        let PlacementOutcome { n_placed, result } =
-            self.place_shapes(&without_gangs, &mut shapes, &|it| it.is_in_use);
+        let PlacementOutcome {
+            mut n_placed,
+            mut result,
+        } = self.place_shapes(&without_gangs, &mut shapes, &|it| it.is_in_use);
+        without_gangs.count -= n_placed;
+        if result.is_err()
+            && let Some(n_preempted) = self.preempt(tasks, &shapes, without_gangs.count)
+        {
+            self.n_preempted = self.n_preempted.max(n_preempted);
+            let rest = self.place_shapes(&without_gangs, &mut shapes, &|it| it.is_in_use);
+            n_placed += rest.n_placed;
+            result = rest.result;
+        }
         let mut obstacle = result.err()?;
         // The cause is reported only for the role that was tried first.
         let preferred_shape = shapes.first()?;

@@ -6,6 +6,7 @@
 mod autoscale;
 mod check;
 mod container;
+pub mod fields;
 mod hidden_fields;
 mod legacy;
 mod members;
@@ -53,22 +54,6 @@ const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
 const MIN_UPTIME_LABEL: &str = "REGENCY_MIN_UPTIME_SECONDS";
 /// The deadline of an upgrade; see [`crate::auto_rollback`].
 pub const ROLLBACK_AFTER_LABEL: &str = "REGENCY_ROLLBACK_AFTER_SECONDS";
-
-/// Fields that Marathon lacks. Its clients do not see them, so an update that omits one keeps its value; only `null`
-/// removes it.
-///
-/// Marathon lacks `autoscale` too, but that field follows another rule: a user ends autoscaling by applying a
-/// definition without it.
-pub const NON_MARATHON_FIELDS: [&str; 8] = [
-    "upstreams",
-    "shutdownDelaySeconds",
-    "files",
-    "init",
-    "sidecars",
-    "beforeDeploy",
-    "everyAgent",
-    "canary",
-];
 
 /// The definition of an app: what to run, how many instances, and where.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -123,6 +108,10 @@ pub struct App {
     /// Config files of each instance.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<ConfigFile>,
+    /// Whether each `${NAME}` in `env`, `args` and the paths of `files` is replaced by that variable of the instance,
+    /// also in `init`, `sidecars` and `beforeDeploy`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub expand: bool,
     /// Steps that run in order before each instance, and must succeed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub init: Vec<Member>,
@@ -207,6 +196,7 @@ impl Default for App {
             secrets: SecretSources::default(),
             upstreams: Upstreams::default(),
             files: Vec::new(),
+            expand: false,
             init: Vec::new(),
             sidecars: Vec::new(),
             before_deploy: None,
@@ -258,56 +248,12 @@ impl App {
         }
     }
 
-    /// Whether it differs from `other` only in fields whose change restarts no instance.
-    pub(crate) fn has_config_of(&self, other: &Self) -> bool {
-        let other_with_own_settings = Self {
-            instances: self.instances,
-            autoscale: self.autoscale.clone(),
-            canary: self.canary,
-            shutdown_delay_seconds: self.shutdown_delay_seconds,
-            ..other.clone()
-        };
-        *self == other_with_own_settings
-    }
-
-    /// Whether the app sets one of the fields that need `FEATURE_LEVEL_DISCOVERY`.
-    pub(crate) fn uses_discovery_fields(&self) -> bool {
-        !self.upstreams.is_empty() || self.shutdown_delay_seconds.is_some()
-    }
-
-    /// The name of the first field that it sets, among those that need `FEATURE_LEVEL_APPLICATIONS`.
-    pub(crate) fn first_field_needing_applications_level(&self) -> Option<&'static str> {
-        let fields = [
-            ("'files'", !self.files.is_empty()),
-            ("'init'", !self.init.is_empty()),
-            ("'sidecars'", !self.sidecars.is_empty()),
-            ("'beforeDeploy'", self.before_deploy.is_some()),
-            ("'everyAgent'", self.every_agent),
-            ("'canary'", self.canary.is_some()),
-        ];
-        fields
-            .into_iter()
-            .find_map(|(name, is_set)| is_set.then_some(name))
-    }
-
     pub(crate) fn rollback_after_seconds(&self) -> Option<u16> {
         self.labels.get(ROLLBACK_AFTER_LABEL)?.parse().ok()
     }
 
     pub(crate) fn min_uptime_seconds(&self) -> Option<u16> {
         self.labels.get(MIN_UPTIME_LABEL)?.parse().ok()
-    }
-
-    /// A hash of the fields whose change restarts instances. It ignores the same fields as `has_config_of`.
-    pub(crate) fn config_digest(&self) -> u64 {
-        let config = Self {
-            instances: 0,
-            shutdown_delay_seconds: None,
-            autoscale: None,
-            canary: None,
-            ..self.clone()
-        };
-        xxhash_rust::xxh3::xxh3_64(serde_json::json!(config).to_string().as_bytes())
     }
 
     /// Whether two of its instances must never run together.

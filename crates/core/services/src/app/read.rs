@@ -11,9 +11,7 @@ use serde_json::{Map, Value, json};
 use super::typos::find_misspelt;
 use super::unreachable_strategy::{UnreachableStrategy, UnreachableTimeouts};
 use super::upgrade_strategy::UpgradeStrategy;
-use super::{
-    App, NON_MARATHON_FIELDS, Network, NetworkMode, container, legacy, rollout, schema, validate,
-};
+use super::{App, Network, NetworkMode, container, fields, legacy, rollout, schema, validate};
 use crate::{Error, PathId};
 
 /// Defaults from the masters' flags for fields that an app leaves out.
@@ -93,7 +91,7 @@ fn merged_fields(
         merged[key] = value.clone();
     }
     // An explicit null removes a field that Marathon lacks. The nulls are looked up in `body`, since `given` has none.
-    for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
+    for field in fields::ADDED_FIELDS.iter().map(|it| it.name) {
         if let (Some(Value::Null), Some(fields)) = (body.get(field), merged.as_object_mut()) {
             fields.remove(field);
         }
@@ -114,13 +112,7 @@ fn resolve_dependencies(dependencies: &mut [Value], group: &PathId) -> Result<()
     for (n, dependency) in dependencies.iter_mut().enumerate() {
         if let Value::String(text) = dependency {
             let invalid = |reason| Error::invalid(format!("/dependencies({n})"), reason);
-            // In Marathon the root is its own parent.
-            let path = if group.is_root() {
-                text.trim_start_matches("../")
-            } else {
-                text.as_str()
-            };
-            *text = group.join(path).map_err(invalid)?.to_string();
+            *text = group.app_dependency(text).map_err(invalid)?.to_string();
         }
     }
     Ok(())

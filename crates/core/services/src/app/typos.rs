@@ -6,7 +6,7 @@ use regency_workload::Violations;
 use regency_workload::schema::field_schemas;
 use serde_json::{Map, Value, json};
 
-use super::{App, NON_MARATHON_FIELDS};
+use super::{App, fields};
 
 /// The names of optional fields. `find_misspelt` needs them, because it otherwise knows only the fields in the JSON of
 /// the parsed app, which leaves out those that are not set.
@@ -16,7 +16,7 @@ static OPTIONAL_FIELDS: LazyLock<Vec<String>> = LazyLock::new(|| {
         .map(|(name, _)| name)
         .filter(|name| defaults.get(name).is_none())
         // Files written for Marathon may have a key of their own that resembles a field which only Regency has.
-        .filter(|name| !NON_MARATHON_FIELDS.contains(&name.as_str()))
+        .filter(|name| fields::kept_fields().all(|it| it.name != name))
         // The names are tried at every depth, where a similar key such as `secret` is no typo.
         .filter(|name| !["check", "secrets", "tty"].contains(&name.as_str()))
         // An optional field of `container`; the schemas above are only those of the top level.

@@ -6,6 +6,7 @@
 use regency_resources::Resources;
 use regency_workload::before_deploy::{APP_LABEL, JOB_PREFIX};
 use regency_workload::fit::TaskDemand;
+use regency_workload::template::EnvValue;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -46,8 +47,6 @@ pub(super) fn body(definition: &Definition) -> Option<Value> {
         "role": app.role,
         "env": environment(definition),
         "secrets": app.secrets,
-        "files": app.files,
-        "upstreams": app.upstreams,
         "artifacts": app.fetch,
         "volumes": volumes(app),
         "placement": {"constraints": constraints(definition)},
@@ -57,6 +56,10 @@ pub(super) fn body(definition: &Definition) -> Option<Value> {
         "taskKillGracePeriodSeconds": app.task_kill_grace_period_seconds,
         "removeAfterSeconds": LIFETIME_SECONDS,
     });
+    let mut fields = json!(app);
+    for field in app.added_fields().filter(|it| it.is_inherited) {
+        run[field.name] = fields[field.name].take();
+    }
     if let Some(container) = &app.container
         && let Some(docker) = &container.docker
     {
@@ -125,6 +128,15 @@ fn environment(definition: &Definition) -> Value {
             matches!(name.as_str(), "HOST" | "MESOS_TASK_ID") || upstream_variables.contains(name);
         !is_set_by_job || definition.app.env.0.contains_key(name)
     });
+    // To the job all of them are its own, and so would be expanded.
+    for (name, value) in &mut environment.0 {
+        if let EnvValue::Text(text) = value
+            && definition.app.expand
+            && !definition.app.env.0.contains_key(name)
+        {
+            *text = regency_wire::expansion::escape(text);
+        }
+    }
     json!(environment)
 }
 

@@ -6,8 +6,6 @@
 
 mod job;
 
-use std::collections::BTreeMap;
-
 use regency_state::DocumentWrite;
 use regency_types::ClusterTime;
 use regency_workload::before_deploy::{JobOrder, JobRunner, RunStatus};
@@ -16,7 +14,7 @@ use regency_workload::restore;
 pub use self::job::job_id;
 pub(crate) use self::job::task_demand;
 use crate::document::DocumentKey;
-use crate::progress::BeforeDeployPhase;
+use crate::rollout::{self, Event, Migration};
 use crate::{Catalog, Definition, Error, PathId, Service};
 
 /// The length at which the cause of a failure is cut. The cause is stored in the app's document, where the request that
@@ -34,28 +32,13 @@ pub fn next_writes(
     if restore::awaits_agents(&catalog.state) {
         return None;
     }
-    // A cache, so that the waiting apps of a deployment are computed once and not for each of its apps.
-    let mut waits_by_deployment = BTreeMap::new();
-    for service in catalog
+    let mut blocked = catalog
         .blocked_apps
         .iter()
-        .filter_map(|id| catalog.service(id))
-    {
-        // A deployment of several apps changes them in the order of their dependencies.
-        let mut awaits_earlier_app = false;
-        if let Some(id) = &service.deployment
-            && let Some(deployment) = catalog.deployments.get(id)
-        {
-            let waits = waits_by_deployment
-                .entry(&deployment.id)
-                .or_insert_with(|| deployment.waiting_apps(catalog));
-            awaits_earlier_app = waits.contains_key(&service.id);
-        }
-        if let Some(writes) = advance(catalog, service, jobs, awaits_earlier_app, now) {
-            return Some(writes);
-        }
-    }
-    next_clean_up(catalog, jobs)
+        .filter_map(|id| catalog.service(id));
+    blocked
+        .find_map(|service| advance(catalog, service, jobs, now))
+        .or_else(|| next_clean_up(catalog, jobs))
 }
 
 /// The writes for the first app whose `beforeDeploy` job must be stopped or removed.
@@ -73,41 +56,46 @@ fn advance(
     catalog: &Catalog,
     service: &Service,
     jobs: &dyn JobRunner,
-    awaits_earlier_app: bool,
     now: ClusterTime,
 ) -> Option<Vec<DocumentWrite>> {
     let state = &catalog.state;
     let definition = service.definition()?;
     let job = job_id(&service.id);
     let must_wait = || {
-        let waits_for_dependencies =
-            awaits_earlier_app || definition.progress.awaits_dependencies_since.is_some();
-        // An app is on hold until a user resolves a conflict, for example between a restored backup and what its agents
-        // run.
-        waits_for_dependencies || service.hold_reason().is_some() || jobs.is_busy(&job)
+        service.awaits_dependencies(catalog)
+            || service.hold_reason().is_some()
+            || jobs.is_busy(&job)
     };
     let is_before_restore = |time: ClusterTime| {
         restore::restored_at(state).is_some_and(|restored_at| time <= restored_at)
     };
-    let change = match definition.progress.before_deploy.as_ref()? {
-        BeforeDeployPhase::Failed { .. } => return None,
-        BeforeDeployPhase::Started { run, .. } => match jobs.status(&job, run) {
-            RunStatus::Unfinished => return None,
+    let change = match service.rollout.migration()? {
+        Migration::Failed { .. } => return None,
+        Migration::Started {
+            run, awaits_room, ..
+        } => match jobs.status(&job, run) {
+            RunStatus::Running if *awaits_room => PhaseChange {
+                phase: Some(Migration::Started {
+                    run: run.clone(),
+                    since: now,
+                    awaits_room: false,
+                }),
+                job_writes: Vec::new(),
+            },
+            RunStatus::Waiting | RunStatus::Running => return None,
             RunStatus::Succeeded => PhaseChange::success(),
             RunStatus::Failed(cause) => PhaseChange::failure(Some(run), &cause),
         },
-        BeforeDeployPhase::Due { since } if is_before_restore(*since) => PhaseChange::failure(
+        Migration::Due { since } if is_before_restore(*since) => PhaseChange::failure(
             None,
             "it was due in the restored backup, and may have run since",
         ),
-        BeforeDeployPhase::Due { .. } if must_wait() => return None,
-        BeforeDeployPhase::Due { .. } => start_run(definition, jobs, now)?,
+        Migration::Due { .. } if must_wait() => return None,
+        Migration::Due { .. } => start_run(definition, jobs, now)?,
     };
     let mut writes = change.job_writes;
-    writes.extend(service.progress_write(
-        state,
-        definition.progress.with_before_deploy(change.phase, now),
-    ));
+    let after = rollout::next(catalog, service, Event::Migrated(change.phase), now);
+    writes.extend(service.rollout_write(state, &after));
     // A request that was planned before this entry would copy the earlier phase into its version. Rewriting the head
     // document, which every request expects to find unchanged, makes such a request fail.
     writes.push(DocumentKey::Head.put(
@@ -120,7 +108,7 @@ fn advance(
 
 /// The next phase of an app, and the writes that must be in the same log entry.
 struct PhaseChange {
-    phase: Option<BeforeDeployPhase>,
+    phase: Option<Migration>,
     job_writes: Vec<DocumentWrite>,
 }
 
@@ -141,7 +129,7 @@ impl PhaseChange {
             .map(|(_, it)| if it.is_control() { ' ' } else { it })
             .collect();
         Self {
-            phase: Some(BeforeDeployPhase::Failed {
+            phase: Some(Migration::Failed {
                 run: run.cloned(),
                 cause,
             }),
@@ -163,7 +151,11 @@ fn start_run(
     };
     Some(match jobs.start(&order) {
         Ok((run, job_writes)) => PhaseChange {
-            phase: Some(BeforeDeployPhase::Started { run, since: now }),
+            phase: Some(Migration::Started {
+                run,
+                since: now,
+                awaits_room: true,
+            }),
             job_writes,
         },
         Err(error) => PhaseChange::failure(None, &describe_refusal(&error)),
@@ -185,10 +177,7 @@ fn describe_refusal(error: &Error) -> String {
 /// finish: half a migration is worse than a needless one.
 fn clean_up(service: &Service, jobs: &dyn JobRunner) -> Vec<DocumentWrite> {
     let job = job_id(&service.id);
-    let phase = service
-        .definition()
-        .and_then(|it| it.progress.before_deploy.as_ref());
-    if matches!(phase, Some(BeforeDeployPhase::Started { .. })) {
+    if matches!(service.rollout.migration(), Some(Migration::Started { .. })) {
         Vec::new()
     } else if service.deletion_version().is_some() && !jobs.is_busy(&job) {
         jobs.remove(&job)

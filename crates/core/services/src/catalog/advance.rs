@@ -42,6 +42,7 @@ impl Catalog {
             // `self.state` is not updated, so the first call that does index finds all agents in the difference.
             return;
         }
+        self.awaited_apps = Arc::default();
         let before = std::mem::replace(&mut self.state, state.clone());
         self.apply_changed_documents(&before, state);
         state

@@ -4,9 +4,6 @@
 //! documents in parsed form, with one `Service` for each app id. It also has indexes that follow from them and are
 //! updated here: the service ports in use, the *names* of each app (its host names, routes and virtual IPs), and the
 //! deployment that locks each app.
-//!
-//! A new version of an app may have to wait at a *gate*: for the apps that it depends on, for its `beforeDeploy`
-//! command, or for the promotion of its canary.
 
 use std::sync::Arc;
 
@@ -105,10 +102,7 @@ impl Catalog {
         });
         self.service_ports.reserve(&self.service_ports_of(id));
         self.recompute_target_agents(id);
-        let must_wait_to_start = self
-            .definition(id)
-            .is_some_and(|newest| newest.awaits_dependencies_or_before_deploy());
-        if must_wait_to_start {
+        if self.service(id).is_some_and(|it| it.rollout.is_blocked()) {
             self.blocked_apps.insert(id.clone());
         } else {
             self.blocked_apps.remove(id);
@@ -142,7 +136,8 @@ impl Catalog {
             self.edit_service(&change.app, |service| {
                 if service.deployment.as_deref() == Some(id) {
                     service.deployment = None;
-                    service.rollback_target = None;
+                    service.change = None;
+                    service.refresh_rollout();
                 }
             });
         }
@@ -162,7 +157,8 @@ impl Catalog {
             for change in deployment.own_changes() {
                 self.edit_service(&change.app, |service| {
                     service.deployment = Some(id.clone());
-                    service.rollback_target = change.before;
+                    service.change = Some(change.clone());
+                    service.refresh_rollout();
                 });
             }
         }

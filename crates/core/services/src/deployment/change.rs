@@ -1,7 +1,4 @@
 //! The change of one app in a deployment, and the test of whether it is done.
-//!
-//! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
-//! command, or a canary.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -27,6 +24,9 @@ pub struct AppChange {
     /// Whether this change is the successor of an earlier change of the app that was not done yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_takeover: bool,
+    /// Whether its successor gave the app another configuration before this one had served.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_replaced: bool,
 }
 
 /// The action of a deployment on one app.
@@ -71,7 +71,7 @@ impl AppChange {
     }
 
     /// Whether the instances match the app's newest definition, regardless of any successor.
-    pub(super) fn has_reached_goal(&self, catalog: &Catalog) -> bool {
+    pub(crate) fn has_reached_goal(&self, catalog: &Catalog) -> bool {
         let Some(service) = catalog.services.get(&self.app) else {
             return true;
         };
@@ -89,18 +89,17 @@ impl AppChange {
         let wanted = newest.app.instances as usize;
         // Scaling to zero starts no instance, so it need not wait for a gate.
         let is_suspension = self.action == Action::Scale && wanted == 0;
-        if newest.progress.is_at_gate() && !is_suspension {
+        if service.rollout.is_at_gate() && !is_suspension {
             return false;
-        }
-        if newest.app.every_agent {
-            return service.serves_where_it_fits(catalog, newest);
         }
         let before = self.before.and_then(|version| service.version(version));
         // Scaling a failing app down does not wait for the remaining instances to become healthy. A takeover does
         // wait, because it also has to finish the earlier change.
         let only_scales_down = self.action == Action::Scale
             && !self.is_takeover
+            && !newest.app.every_agent
             && before.is_some_and(|it| it.app.instances > newest.app.instances);
-        counts.live_and_reachable <= wanted && (only_scales_down || counts.up_to_date == wanted)
+        (only_scales_down && counts.live_and_reachable <= wanted)
+            || service.has_wanted_instances(catalog)
     }
 }

@@ -105,7 +105,7 @@ fn summarize_faults(
         0 => String::new(),
         n_others => format!("; 'regency service status {id}' lists {n_others} more"),
     };
-    let is_at_gate = service.version_serving_during_gate().is_some();
+    let is_at_gate = service.definition_behind_gate().is_some();
     let description = match old_fault {
         Some(shared) if faults.contains(&shared) => {
             format!("in its old and its new version, {shared}")

@@ -5,6 +5,7 @@
 
 use regency_routing::{Publication, has_same_route_labels};
 
+use crate::rollout::Phase;
 use crate::{Catalog, Definition, Rights, Service};
 
 impl Catalog {
@@ -42,12 +43,10 @@ impl Catalog {
         let Some(old) = service.and_then(|it| visible_version_behind_gate(it, rights)) else {
             return Vec::new();
         };
-        let last_gate = if newest.progress.canary.is_some() {
-            "its canary is promoted"
-        } else if newest.progress.before_deploy.is_some() {
-            "its beforeDeploy has succeeded"
-        } else {
-            "its dependencies are deployed"
+        let last_gate = match service.and_then(|it| it.rollout.gates().last()) {
+            Some(Phase::Canary(_)) => "its canary is promoted",
+            Some(Phase::Migrating(_) | Phase::Failed { .. }) => "its beforeDeploy has succeeded",
+            _ => "its dependencies are deployed",
         };
         let mut warnings = Vec::new();
         let has_same_routes = has_same_route_labels(&newest.app.labels, &old.app.labels)
@@ -120,18 +119,15 @@ fn version_published_before_upgrade(service: &Service) -> Option<&Definition> {
     if let Some(old) = service.definition_behind_gate() {
         return Some(old);
     }
-    service.deployment.as_ref()?;
+    let before = service.version(service.change.as_ref()?.before?)?;
     let newest = service.definition()?;
-    // A version keeps the progress at which it was replaced. One that stayed behind a gate was never published.
-    let older = service.versions().skip(1).map(AsRef::as_ref);
-    let mut published =
-        older.filter(|it| !it.progress.is_at_gate() || it.progress.fallback.is_none());
-    let previous = published.next()?;
-    if previous.config != newest.config {
-        return Some(previous);
+    if before.config != newest.config {
+        return Some(before);
     }
     // The app was only scaled, perhaps during an upgrade.
-    published.find(|it| it.config != newest.config && service.has_serving_instance_of(it.config))
+    let stable = service.version(service.rollout.stable?.version)?;
+    (stable.config != newest.config && service.has_serving_instance_of(stable.config))
+        .then_some(stable)
 }
 
 fn visible_version_behind_gate<'a>(

@@ -160,8 +160,7 @@ impl AgentCoverage<'_> {
     /// Whether the app serves on its target agents. `n_unavailable` alone does not show that, since it can also be 0 if
     /// none of them has room.
     pub(super) fn serves_on_targets(&self, n_targets: usize) -> bool {
-        let has_instance_on_target = self.lacking.len() < n_targets;
-        self.n_unavailable == 0 && (has_instance_on_target || n_targets == 0)
+        self.n_unavailable == 0 && self.lacking.len() < n_targets
     }
 }
 

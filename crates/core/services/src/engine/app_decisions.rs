@@ -3,7 +3,7 @@
 //!
 //! The decisions yield kills, and a `Demand` for the instances that an app lacks. Demands go into the engine's queue,
 //! where the planner reads them to find resources. The decisions follow the *directives*: the instructions of running
-//! deployments, such as which tasks to kill and which apps must wait for their dependencies.
+//! deployments, such as which tasks to kill.
 //!
 //! An app whose stored documents are outdated gets only the writes that update them; its kills and launches wait for a
 //! later round.
@@ -58,7 +58,7 @@ impl Engine {
             }
             let volumes_to_destroy = service
                 .idle_volumes()
-                .filter(|set| directives.may_destroy(service, set));
+                .filter(|set| directives.may_destroy(inputs.catalog, service, set));
             decisions
                 .volumes_to_destroy
                 .extend(volumes_to_destroy.cloned());

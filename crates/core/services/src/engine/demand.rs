@@ -23,8 +23,9 @@ use regency_state::model::Task;
 use regency_types::{AgentId, ClusterTime, Generation, WallTime};
 
 use super::vacancy::Vacancy;
+use crate::rollout::InstanceScope;
 use crate::volume::VolumeSet;
-use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Version};
+use crate::{AcceptedRoles, Catalog, Definition, PathId};
 
 /// Instances that an app lacks.
 #[derive(Debug, Clone)]
@@ -151,29 +152,8 @@ pub enum LaunchHold {
     },
     /// The named app comes earlier in the same deployment, and is not done.
     Dependency(PathId),
-    /// The app's `beforeDeploy` has not succeeded.
+    /// The candidate is halted, or its `beforeDeploy` has not succeeded.
     BeforeDeploy,
     /// The definition may not be run, for this reason.
     Refused(String),
-}
-
-/// A subset of an app's instances, by configuration. When two versions run side by side, each has its own subset. A
-/// configuration is named by the version that introduced it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum InstanceScope {
-    All,
-    Empty,
-    OfConfig(Version),
-    OfOtherConfigs(Version),
-}
-
-impl InstanceScope {
-    pub(super) fn contains(self, instance: &Instance) -> bool {
-        match self {
-            Self::All => true,
-            Self::Empty => false,
-            Self::OfConfig(config) => instance.labels.config == config,
-            Self::OfOtherConfigs(config) => instance.labels.config != config,
-        }
-    }
 }

@@ -1,4 +1,4 @@
-//! Orders of running deployments to the engine, beyond the definitions of their apps: which apps wait for others,
+//! Orders of running deployments to the engine, beyond the definitions of their apps:
 //! which tasks are killed, and which persistent volumes are *wiped* (destroyed on a user's order).
 //!
 //! A *deployment* carries out one request to change apps, in the order of their dependencies.
@@ -7,15 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_types::TaskId;
 
-use crate::deployment::DependencyWait;
 use crate::volume::{Ownership, VolumeSet, WipedInstances};
 use crate::{Catalog, PathId, Service};
 
 /// The instructions of all running deployments.
 #[derive(Debug, Default)]
 pub(super) struct DeploymentDirectives<'a> {
-    /// Apps whose turn has not come, each with its change in the deployment, and an app that it waits for.
-    pub(super) dependency_waits: BTreeMap<&'a PathId, DependencyWait<'a>>,
     /// The tasks that deployments kill, by app.
     pub(super) kills: BTreeMap<&'a PathId, BTreeSet<&'a TaskId>>,
     /// The instances whose volumes a user has ordered to be destroyed.
@@ -32,9 +29,6 @@ impl<'a> DeploymentDirectives<'a> {
             ..Self::default()
         };
         for deployment in catalog.running_deployments() {
-            directives
-                .dependency_waits
-                .extend(deployment.waiting_apps(catalog));
             for (app, tasks) in &deployment.kills {
                 directives.kills.entry(app).or_default().extend(tasks);
             }
@@ -53,7 +47,12 @@ impl<'a> DeploymentDirectives<'a> {
     }
 
     /// Whether an instance's volumes may be destroyed now.
-    pub(super) fn may_destroy(&self, service: &Service, set: &VolumeSet) -> bool {
+    pub(super) fn may_destroy(
+        &self,
+        catalog: &Catalog,
+        service: &Service,
+        set: &VolumeSet,
+    ) -> bool {
         if self.awaits_agents_after_restore
             || service.ownership(set, &self.wiped_instances) != Ownership::ToBeDestroyed
         {
@@ -65,8 +64,7 @@ impl<'a> DeploymentDirectives<'a> {
         // Without a user's order, the data stays while the app's definition may be from an outdated backup, and while the
         // app's deletion waits for its turn.
         let is_backup_outdated = service.backup_contradiction().is_some();
-        let deletion_waits =
-            service.deletion_version().is_some() && self.dependency_waits.contains_key(&service.id);
+        let deletion_waits = service.deletion_version().is_some() && service.awaits_turn(catalog);
         !is_backup_outdated && !deletion_waits
     }
 }

@@ -16,15 +16,6 @@ use super::reconcile::{AppDecision, Reconciler};
 use super::{Demand, LaunchHold};
 use crate::{Definition, Instance};
 
-/// The changes that a rollout on every agent may make.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum CoverMode {
-    /// Launch on the agents that lack an instance, and kill the instances on drained agents that have no other work.
-    FillOnly,
-    /// Also replace outdated instances, and kill surplus ones.
-    FillAndReplace,
-}
-
 impl<'a> Reconciler<'_, 'a> {
     /// Decides the next step towards one instance of `definition` on each target agent. The result has the kills, and
     /// a *demand*: the request to the planner for instances to launch.
@@ -32,9 +23,7 @@ impl<'a> Reconciler<'_, 'a> {
         &self,
         definition: &Arc<Definition>,
         active: &[&'a Instance],
-        mode: CoverMode,
     ) -> AppDecision<'a> {
-        let may_replace = mode == CoverMode::FillAndReplace;
         let targets = self.target_agents(definition);
         let definition = &definition.with_instances(targets.len() as u32);
         let coverage = self.coverage(definition, &targets, active);
@@ -42,13 +31,13 @@ impl<'a> Reconciler<'_, 'a> {
 
         let mut kills = coverage.drained.clone();
         // If this definition may not be launched, nothing is killed to make way for it.
-        if may_replace && refusal.is_none() {
-            kills.extend(self.dispensable_instances(&coverage, targets.len()));
+        if refusal.is_none() {
+            kills.extend(self.dispensable_instances(definition, &coverage, targets.len()));
         }
 
         let has_other_steps = coverage.can_launch || !kills.is_empty();
         let unavailable_max = targets.len() - definition.app.upgrade_bounds().healthy_min;
-        let may_stop = may_replace && !has_other_steps && coverage.n_unavailable < unavailable_max;
+        let may_stop = !has_other_steps && coverage.n_unavailable < unavailable_max;
         let demand = if may_stop && let Some(outdated) = coverage.replaceable.first() {
             Some(self.demand_to_stop(definition, outdated, refusal))
         } else {
@@ -67,12 +56,19 @@ impl<'a> Reconciler<'_, 'a> {
     /// stays until the instances on the target agents serve.
     fn dispensable_instances(
         &self,
+        definition: &Definition,
         coverage: &AgentCoverage<'a>,
         n_targets: usize,
     ) -> Vec<&'a Instance> {
         let mut instances = coverage.broken.clone();
         for &surplus in &coverage.surplus {
-            if coverage.serves_on_targets(n_targets) || self.is_known_to_be_down(surplus) {
+            // Without targets, only an agent that has changed loses its instance. An upgrade stops nothing.
+            let is_unwanted = n_targets == 0
+                && (surplus.runs_config_of(definition) || surplus.is_on_draining_agent);
+            if is_unwanted
+                || coverage.serves_on_targets(n_targets)
+                || self.is_known_to_be_down(surplus)
+            {
                 instances.push(surplus);
             }
         }

@@ -1,126 +1,101 @@
-//! The fallback of an upgrade: until the first new instance serves, old instances that end are replaced by the old
-//! version.
+//! The step of a rollout whose candidate has passed its gates, and has yet to serve.
 //!
-//! Otherwise a broken upgrade would lose the app one crash at a time. The app then has up to two *demands*, or requests
-//! to launch instances: `demand` for the newest version, and `fallback` for the old version. They share the *free
-//! slots*, the number of further instances that the upgrade strategy allows to exist.
+//! Until then the fallback replaces old instances that end or must move. Otherwise a broken upgrade would lose the app
+//! one crash at a time, and hold up every drain. The two versions share the free slots.
 
-use std::sync::Arc;
+use regency_types::DurationMs;
 
 use super::Demand;
-use super::demand::InstanceScope;
 use super::reconcile::{AppDecision, Reconciler};
+use crate::rollout::{InstanceScope, Share};
 use crate::{Definition, Instance};
 
-impl<'a> Reconciler<'_, 'a> {
-    /// Amends a step of a rollout, so that the old instances do not fall below the healthy minimum of the upgrade
-    /// strategy. It first cancels the kills of old instances that were launched during the upgrade, and then requests
-    /// further ones. `counted` are the instances that count towards the app's number.
-    pub(super) fn replace_old_instances(
-        &self,
-        newest: &Definition,
-        counted: &[&'a Instance],
-        decision: &mut AppDecision<'a>,
-    ) {
-        // Both lookups describe the same fallback. `old` is the definition of the old version, with the number of
-        // instances at which it is kept. `fallback_record` is the stored record from which `old` is derived, and is
-        // needed here only to know when the upgrade began.
-        let Some(old) = self.service.fallback() else {
-            return;
-        };
-        let Some(fallback_record) = newest.progress.fallback else {
-            return;
-        };
-        let healthy_min = newest.app.upgrade_bounds().healthy_min;
-        let n_wanted = healthy_min.min(old.app.instances as usize);
-        let n_kept = n_old_after_kills(newest, counted, &decision.kills);
-        let n_lacking_after_kills = n_wanted.saturating_sub(n_kept);
-        // A task's generation is the cluster's launch counter at its launch. An old instance that was launched after
-        // the upgrade began is itself a replacement, and killing it would only call for another.
-        let is_launched_during_upgrade = |instance: &Instance| {
-            instance.runs_config_of(&old)
-                && instance.task.generation.0 > fallback_record.generation_at_upgrade
-        };
-        let n_spared = cancel_kills(
-            &mut decision.kills,
-            is_launched_during_upgrade,
-            n_lacking_after_kills,
-        );
-        // The instances that are still lacking after those kills were cancelled have to be launched.
-        let n_lacking = n_lacking_after_kills - n_spared;
-        if n_lacking > 0 {
-            self.request_old_instances(newest, &old, counted, n_lacking, decision);
-        }
-    }
+/// After this time, an instance of the candidate that does not serve gives its slot to an old one that must move.
+const START_TIME_MAX: DurationMs = DurationMs::from_secs(60);
 
-    /// Adds the demand for the old version, and divides two things between it and the demand for the newest version:
-    ///
-    /// * The free slots go to the old version first. If 2 old instances are lacking and only one more instance may
-    ///   exist, the old version gets that slot, and the newest none.
-    /// * The resources of ended old instances, which a launch needs in a full cluster, can be inherited by only one
-    ///   demand. The newest version gets one try with them, since it may be the fix for the crash. After that, they go
-    ///   to the old version.
-    fn request_old_instances(
+impl<'a> Reconciler<'_, 'a> {
+    /// Old instances with a higher generation than `generation` are replacements, which get time to start.
+    pub(super) fn roll_out_beside_fallback(
         &self,
-        newest: &Definition,
-        old: &Arc<Definition>,
-        counted: &[&'a Instance],
-        n_lacking: usize,
-        decision: &mut AppDecision<'a>,
-    ) {
-        let n_free_slots = self.free_slots(newest, counted);
+        newest: &Share,
+        old: &Share,
+        generation: u64,
+        active: &[&'a Instance],
+    ) -> AppDecision<'a> {
+        let candidate = &newest.definition;
+        let counted = self.counted_instances(candidate, active);
+        let is_stuck = |it: &Instance| {
+            it.runs_config_of(candidate)
+                && self.inputs.now.since(it.task.launched) >= START_TIME_MAX
+        };
+        // A candidate that starts as it should empties the agent by itself.
+        let moves_old = self.service.failures().is_some()
+            || counted
+                .iter()
+                .all(|it| !it.runs_config_of(candidate) || is_stuck(it));
+        let (leaving, mut kept): (Vec<_>, Vec<_>) = counted
+            .iter()
+            .copied()
+            .filter(|it| old.scope.contains(it))
+            .filter(|it| {
+                let is_replacement =
+                    it.runs_config_of(&old.definition) && it.task.generation.0 > generation;
+                is_replacement || !self.is_known_to_be_down(it)
+            })
+            .partition(|it| moves_old && it.must_move(candidate));
+        let n_wanted = old.definition.app.instances as usize;
+        self.sort_best_first(candidate, &mut kept);
+        kept.truncate(n_wanted);
+        let mut decision = self.roll_out(newest, active, &kept);
+
+        // One instance moves at a time.
+        let n_lacking = n_wanted - kept.len();
+        let n_lacking = n_lacking.saturating_sub(leaving.len().saturating_sub(1));
+        if n_lacking == 0 {
+            return decision;
+        }
+        let n_free_slots = self.free_slots(candidate, &counted);
+        let is_slot_coming =
+            !decision.kills.is_empty() || counted.len() < self.service.instances.len();
+        if n_free_slots == 0 && !is_slot_coming && !leaving.is_empty() {
+            let stuck = counted
+                .iter()
+                .filter(|it| is_stuck(it) && self.is_known_to_be_down(it));
+            decision
+                .kills
+                .extend(stuck.max_by_key(|it| it.task.generation));
+        }
+        // The free slots go to the old version first. The room of an ended instance goes to the candidate for one try,
+        // since that may be the fix for the crash.
         let n_old_slots = n_lacking.min(n_free_slots);
-        // A demand with a `hold` launches nothing for now, so it does not compete with the old version.
         let newest_demand = decision.demand.as_mut().filter(|it| it.hold.is_none());
-        let newest_can_launch = newest_demand.is_some();
-        let old_inherits_room = self.was_tried(newest) || !newest_can_launch;
+        let old_inherits_room = self.was_tried(candidate) || newest_demand.is_none();
         if let Some(demand) = newest_demand {
             demand.count = demand.count.min(n_free_slots - n_old_slots);
             if old_inherits_room {
-                // The newest version is left with the resources of its own ended instances.
-                demand.inherits_resources_of = InstanceScope::OfConfig(newest.config);
+                demand.inherits_resources_of = InstanceScope::OfConfig(candidate.config);
             }
         }
         decision.fallback = Some(Demand {
             is_fallback: true,
             n_lacking,
             inherits_resources_of: if old_inherits_room {
-                InstanceScope::OfOtherConfigs(newest.config)
+                old.scope
             } else {
                 InstanceScope::Empty
             },
-            ..self.new_demand(old, n_old_slots, self.launch_refusal(old))
+            ..self.new_demand(
+                &old.definition,
+                n_old_slots,
+                self.launch_refusal(&old.definition),
+            )
         });
+        decision
     }
 
-    /// Whether an instance of the newest configuration exists or has failed.
-    fn was_tried(&self, newest: &Definition) -> bool {
-        let has_newest_config_failed = self.service.failures().is_some();
-        if has_newest_config_failed {
-            return true;
-        }
+    /// Whether an instance of the candidate exists or has failed.
+    fn was_tried(&self, candidate: &Definition) -> bool {
         let mut instances = self.service.instances.values();
-        instances.any(|it| it.runs_config_of(newest))
+        self.service.failures().is_some() || instances.any(|it| it.runs_config_of(candidate))
     }
-}
-
-/// The number of instances of older configurations that remain after `kills`.
-fn n_old_after_kills(newest: &Definition, counted: &[&Instance], kills: &[&Instance]) -> usize {
-    let is_old = |instance: &Instance| !instance.runs_config_of(newest);
-    let old = counted.iter().filter(|it| is_old(it));
-    // An old instance that is unreachable may be among the kills, but it is not in `counted` and so must not be
-    // subtracted.
-    let killed = kills
-        .iter()
-        .filter(|it| is_old(it) && it.is_live_and_reachable());
-    old.count() - killed.count()
-}
-
-/// Cancels the kills of the first `n_max` instances that `is_spared` selects, and returns how many it has cancelled.
-fn cancel_kills(
-    kills: &mut Vec<&Instance>,
-    is_spared: impl Fn(&Instance) -> bool,
-    n_max: usize,
-) -> usize {
-    kills.extract_if(.., |it| is_spared(it)).take(n_max).count()
 }

@@ -2,8 +2,8 @@
 //!
 //! An app of 4 instances with `maximumOverCapacity: 0.5` has 6 slots. While 5 instances exist, one slot is free.
 
-use super::demand::InstanceScope;
 use super::reconcile::Reconciler;
+use crate::rollout::InstanceScope;
 use crate::{Definition, Instance, Service};
 
 /// Returns how many more instances may exist beside the instances in `scope`.

@@ -3,31 +3,35 @@
 
 use regency_workload::constraint::ConstraintCounts;
 
+use super::reconcile::Reconciler;
+use super::unreachable::agent_just_returned;
 use crate::app::KillSelection;
 use crate::{Definition, Instance};
 
-/// Sorts from the instance to keep longest to the one to kill first. Among instances in the same condition, the app's
-/// `killSelection` decides by the order of their launches.
-///
-/// If an agent has just returned from a partition, the status of its instances may be outdated. They are killed before
-/// instances whose equal status is certain.
-pub(super) fn sort_best_first(
-    definition: &Definition,
-    instances: &mut [&Instance],
-    agent_just_returned: &dyn Fn(&Instance) -> bool,
-) {
-    instances.sort_by_key(|it| it.task.generation);
-    if definition.app.kill_selection == KillSelection::OldestFirst {
-        instances.reverse();
+impl Reconciler<'_, '_> {
+    /// Sorts from the instance to keep longest to the one to kill first. Among instances in the same condition, the
+    /// app's `killSelection` decides by age. An instance with data is as old as its volume.
+    pub(super) fn sort_best_first(&self, definition: &Definition, instances: &mut [&Instance]) {
+        let service = self.service;
+        instances.sort_by_cached_key(|it| {
+            let volume_rank = service
+                .volumes_of(it.id())
+                .map(|set| service.resumption_rank(set));
+            (volume_rank, it.task.generation)
+        });
+        if definition.app.kill_selection == KillSelection::OldestFirst {
+            instances.reverse();
+        }
+        // The sort is stable, and `true` sorts last. The status of an instance whose agent has just returned may be stale.
+        instances.sort_by_key(|it| {
+            (
+                !it.is_serving(),
+                !it.is_live_and_reachable(),
+                agent_just_returned(self.inputs, it),
+                it.must_move(definition) && !it.runs_config_of(definition),
+            )
+        });
     }
-    // The sort is stable, and `true` sorts last: not serving counts most towards an early kill.
-    instances.sort_by_key(|it| {
-        (
-            !it.is_serving(),
-            !it.is_live_and_reachable(),
-            agent_just_returned(it),
-        )
-    });
 }
 
 /// Finds an instance in `to_move` whose replacement has already been launched, and moves it to the end.

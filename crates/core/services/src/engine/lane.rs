@@ -94,7 +94,11 @@ impl Demand {
             count: self.n_requested().saturating_sub(n_launched),
             batch_max: usize::MAX,
             may_preempt,
-            is_for_every_agent,
+            n_tied_to_agents: if is_for_every_agent {
+                usize::MAX
+            } else {
+                self.idle_volumes.len()
+            },
             failed_on: self.failed_on.for_planner(),
             restart: RestartNeeds {
                 n_lacking: n_lacking.saturating_sub(n_launched),

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use regency_types::Generation;
 use regency_workload::Denial;
 
-use super::demand::InstanceScope;
 use super::reconcile::Reconciler;
 use super::{Demand, LaunchHold};
 use crate::instance::instance_id_of_task;
+use crate::rollout::InstanceScope;
 use crate::volume::{Ownership, VolumeSet};
 use crate::{Definition, Service};
 
@@ -66,9 +66,7 @@ impl Reconciler<'_, '_> {
         }
     }
 
-    /// Returns the hold that prevents all launches of this definition, if there is one. The definition is refused if it
-    /// is invalid, unsupported or not authorized. Otherwise it may still have to wait for its dependencies or for its
-    /// `beforeDeploy` step; both waits are reported as `BeforeDeploy`.
+    /// The hold of a definition that is invalid, unsupported or not authorized.
     pub(super) fn launch_refusal(&self, definition: &Definition) -> Option<LaunchHold> {
         if let Err(error) = definition.constraints() {
             return Some(LaunchHold::Refused(error.to_string()));
@@ -76,12 +74,8 @@ impl Reconciler<'_, '_> {
         if let Some(reason) = definition.app.unsupported_reason() {
             return Some(LaunchHold::Refused(reason.to_owned()));
         }
-        if let Err(denial) = self.authorize_launch(definition) {
-            return Some(LaunchHold::Refused(denial.to_string()));
-        }
-        definition
-            .awaits_dependencies_or_before_deploy()
-            .then_some(LaunchHold::BeforeDeploy)
+        let denial = self.authorize_launch(definition).err()?;
+        Some(LaunchHold::Refused(denial.to_string()))
     }
 
     /// Checks that the author of a definition may run it. So must the author of the newest version, who decides how

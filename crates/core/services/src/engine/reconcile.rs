@@ -1,22 +1,17 @@
-//! Reconciliation of one app: the instances to kill and to launch, given the running deployments.
+//! Reconciliation of one app: the kills and the demands that bring its instances to the goal of its rollout.
 //!
-//! `Reconciler::decide` chooses the rule for the app's phase. The result is a list of kills, and a *demand*: a request to
-//! launch instances. A demand with a *hold* is listed in the queue with its reason, but requests no offers.
-//!
-//! An instance is *active* if it has not ended and is not being killed. It is also *counted* towards the app's
-//! `instances`, unless it was given up as unreachable.
+//! An active instance is *counted* towards the app's `instances`, unless it was given up as unreachable.
 
-use super::demand::InstanceScope;
-use super::dependency_wait::has_begun;
 use super::directives::DeploymentDirectives;
 use super::unreachable::agent_just_returned;
-use super::{Demand, RoundInputs};
+use super::{Demand, LaunchHold, RoundInputs};
+use crate::rollout::{Goal, Holds, Mode, Phase, Share, goal};
 use crate::{Definition, Instance, Service};
 
 /// The inputs for one app.
 pub(super) struct Reconciler<'r, 'a> {
     pub(super) inputs: RoundInputs<'r>,
-    /// The orders of the running deployments: which apps wait, and which tasks are killed.
+    /// The orders of the running deployments: which tasks are killed.
     pub(super) directives: &'r DeploymentDirectives<'r>,
     pub(super) service: &'a Service,
     /// Whether this leader can trust an instance's status. Only such instances count towards the healthy minimum.
@@ -33,15 +28,6 @@ pub(super) struct AppDecision<'a> {
     pub(super) fallback: Option<Demand>,
 }
 
-impl AppDecision<'_> {
-    pub(super) fn without_kills(demand: Option<Demand>) -> Self {
-        Self {
-            demand,
-            ..Self::default()
-        }
-    }
-}
-
 impl<'a> Reconciler<'_, 'a> {
     /// Kills the instances that deployments name explicitly, and reconciles the others.
     pub(super) fn decide(&self) -> AppDecision<'a> {
@@ -55,56 +41,95 @@ impl<'a> Reconciler<'_, 'a> {
         let (requested_kills, active): (Vec<_>, Vec<_>) = instances
             .filter(|it| it.is_active())
             .partition(|it| requested_ids.is_some_and(|ids| ids.contains(it.id())));
-        let mut decision = self.decide_by_phase(&active);
+        let mut decision = self.approach_goal(&active);
         // The requested kills go first.
         decision.kills.splice(..0, requested_kills);
         decision
     }
 
-    /// Chooses the rule for the app's phase: deleted, held after a restore, waiting to start, at its canary, or rolling
-    /// out.
-    fn decide_by_phase(&self, active: &[&'a Instance]) -> AppDecision<'a> {
-        let service = self.service;
-        let step_wait = self.directives.dependency_waits.get(&service.id);
-        // The reason, if any, to leave the app as it is because the cluster was restored from a backup.
-        let restore_hold = self.restore_hold();
-        let Some(newest) = service.definition() else {
-            // An app also lacks a definition if that is unreadable, or missing from a restored backup. Its instances
-            // then keep running: only a recorded deletion kills them.
-            let is_deletion_due = service.deletion_version().is_some()
-                && step_wait.is_none()
-                && restore_hold.is_none();
-            return if is_deletion_due {
-                self.kill_deleted_instances(active)
-            } else {
-                AppDecision::default()
-            };
+    fn approach_goal(&self, active: &[&'a Instance]) -> AppDecision<'a> {
+        let holds = Holds {
+            awaits_agents: self.directives.awaits_agents_after_restore,
+            awaits_turn: self.service.awaits_turn(self.inputs.catalog),
         };
-        let counted = self.counted_instances(newest, active);
-        if let Some(reason) = restore_hold {
-            let demand = self.demand_during_restore_hold(newest, &counted, reason);
-            return AppDecision::without_kills(demand);
-        }
-        // There are two kinds of wait. The first is stored with the version: it may not start until its dependencies
-        // have passed their `beforeDeploy` commands and canaries, and its own `beforeDeploy` has succeeded.
-        if newest.awaits_dependencies_or_before_deploy() {
-            return self.decide_while_start_is_blocked(newest, active, self.gate_hold(newest));
-        }
-        // The second comes from a deployment of several apps, which changes them in steps, dependencies first. Once
-        // this app's rollout has begun, it continues, even if an app of an earlier step loses an instance.
-        if let Some(wait) = step_wait
-            && !has_begun(wait.change, newest, &counted)
+        let (newest, fallback) = match goal(self.service, holds) {
+            Goal::Leave => return AppDecision::default(),
+            Goal::Stop => return self.kill_deleted_instances(active),
+            Goal::Run { newest, fallback } => (newest, fallback),
+        };
+        let counted = self.counted_instances(&newest.definition, active);
+        let mut decision = match fallback {
+            None => self.approach_share(&newest, active),
+            Some(
+                old @ Share {
+                    mode: Mode::Fill { generation },
+                    ..
+                },
+            ) => self.roll_out_beside_fallback(&newest, &old, generation, active),
+            Some(old) => {
+                let mut decision = self.approach_share(&newest, active);
+                let old = self.approach_share(&old, active);
+                decision.kills.splice(..0, old.kills);
+                decision.fallback = old.demand.map(|demand| {
+                    // An instance that must never run twice is not replaced, whatever its own version says.
+                    let count_max = match newest.definition.app.waits_for_unreachable() {
+                        true => self.free_slots(&newest.definition, active),
+                        false => usize::MAX,
+                    };
+                    Demand {
+                        is_fallback: true,
+                        count: demand.count.min(count_max),
+                        ..demand
+                    }
+                });
+                decision
+            }
+        };
+        if let Some(wanted) = self
+            .service
+            .definition()
+            .filter(|_| holds.awaits_turn && decision.demand.is_none())
         {
-            return self.decide_before_its_step(newest, active, wait.change, wait.awaited_app);
+            decision.demand =
+                self.demand_if_any(wanted, n_lacking(wanted, &counted), Some(self.hold()));
         }
-        if newest.progress.canary.is_some() {
-            return self.decide_during_canary(newest, active);
-        }
-        let mut decision = self.roll_out(newest, active, InstanceScope::All);
-        // If the upgrade would leave too few healthy instances, lost instances of the old version are replaced by
-        // others of that same version. This may also cancel kills that the rollout has just chosen.
-        self.replace_old_instances(newest, &counted, &mut decision);
         decision
+    }
+
+    fn approach_share(&self, share: &Share, active: &[&'a Instance]) -> AppDecision<'a> {
+        let definition = &share.definition;
+        let counted = || self.counted_instances(definition, active);
+        let (count, hold) = match share.mode {
+            Mode::Roll => return self.roll_out(share, active, &[]),
+            Mode::Wait => (n_lacking(definition, &counted()), Some(self.hold())),
+            Mode::Fill { .. } => {
+                let counted = counted();
+                let n_ended = (definition.app.instances as usize).saturating_sub(counted.len());
+                let count = n_ended.min(self.free_slots(definition, &counted));
+                (count, self.launch_refusal(definition))
+            }
+        };
+        AppDecision {
+            demand: self.demand_if_any(definition, count, hold),
+            ..AppDecision::default()
+        }
+    }
+
+    /// What the newest version waits for, as the queue shows it.
+    fn hold(&self) -> LaunchHold {
+        if self.directives.awaits_agents_after_restore {
+            let reason =
+                "the restored cluster waits for the reports of its agents; see 'regency status'";
+            return LaunchHold::Refused(reason.to_owned());
+        }
+        if let Some(reason) = self.service.hold_reason() {
+            return LaunchHold::Refused(reason);
+        }
+        let is_halted = matches!(self.service.rollout.phase(), Phase::Halted(_));
+        match self.inputs.catalog.awaited_app(&self.service.id) {
+            Some(app) if !is_halted => LaunchHold::Dependency(app.clone()),
+            _ => LaunchHold::BeforeDeploy,
+        }
     }
 
     /// Kills the instances of the versions before a deletion of the app.

@@ -6,7 +6,8 @@ use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS, State};
 use super::RoundInputs;
 use super::directives::DeploymentDirectives;
 use crate::document::DocumentKey;
-use crate::{Service, progress, restore};
+use crate::rollout::{self, Event};
+use crate::{Service, restore};
 
 /// The writes that must be committed before the engine kills, launches, destroys or acknowledges anything of an app.
 pub(super) fn due_writes(
@@ -15,18 +16,24 @@ pub(super) fn due_writes(
     service: &Service,
 ) -> Vec<DocumentWrite> {
     let catalog = inputs.catalog;
-    // These records came with this feature level or later, so older masters do not know them.
-    if catalog.feature_level < FEATURE_LEVEL_ORPHANS {
-        return Vec::new();
-    }
     let state = &catalog.state;
-    let mut writes = restore::review_update(state, service, directives.awaits_agents_after_restore);
-    writes.extend(volume_ledger_write(state, directives, service));
-    if !directives.awaits_agents_after_restore
-        && let Some(progress) =
-            progress::next_progress(catalog, service, inputs.is_attached, inputs.now)
-    {
-        writes.extend(service.progress_write(state, progress));
+    let mut writes = Vec::new();
+    // Older masters do not know these documents.
+    if catalog.feature_level >= FEATURE_LEVEL_ORPHANS {
+        writes = restore::review_update(state, service, directives.awaits_agents_after_restore);
+        writes.extend(volume_ledger_write(state, directives, service));
+    }
+    if !directives.awaits_agents_after_restore && service.rollout.has_candidate() {
+        let is_attached = inputs.is_attached;
+        let after = rollout::next(
+            catalog,
+            service,
+            Event::Observed { is_attached },
+            inputs.now,
+        );
+        if after != *service.rollout {
+            writes.extend(service.rollout_write(state, &after));
+        }
     }
     writes
 }

@@ -16,16 +16,15 @@
 //! This file counts the launches, and lists the instances that should go, in order. `KillSelector` then decides which
 //! of those can go in this step without violating `minimumHealthCapacity`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Demand;
-use super::demand::InstanceScope;
-use super::every_agent::CoverMode;
 use super::free_slots::free_slots;
-use super::kill_order::{keep_groups_even, put_replaced_last, sort_best_first};
+use super::kill_order::{keep_groups_even, put_replaced_last};
 use super::kill_selector::KillSelector;
 use super::reconcile::{AppDecision, Reconciler, n_lacking};
-use super::unreachable::agent_just_returned;
+use crate::rollout::{InstanceScope, Share};
 use crate::{Definition, Instance};
 
 /// The next kills and launches of one app.
@@ -38,17 +37,17 @@ struct RolloutStep<'a> {
 }
 
 impl<'a> Reconciler<'_, 'a> {
-    /// Takes one step of the rolling update that brings the instances in `scope` to `definition`. The scope is normally
-    /// all instances. While an upgrade is paused, as at a canary, the old and the new version are each rolled out
-    /// separately over their own instances.
+    /// Takes one step of the rolling update towards a share of the goal. It kills none of `spared`.
     pub(super) fn roll_out(
         &self,
-        definition: &Arc<Definition>,
+        share: &Share,
         active: &[&'a Instance],
-        scope: InstanceScope,
+        spared: &[&'a Instance],
     ) -> AppDecision<'a> {
+        let definition = &share.definition;
+        let scope = share.scope;
         if definition.app.every_agent {
-            return self.cover_agents(definition, active, CoverMode::FillAndReplace);
+            return self.cover_agents(definition, active);
         }
         let mut counted = self.counted_instances(definition, active);
         counted.retain(|it| scope.contains(it));
@@ -58,14 +57,17 @@ impl<'a> Reconciler<'_, 'a> {
             kills: self.replaced_single_instances(definition, active),
             ..AppDecision::default()
         };
-        // Instances on draining agents need replacements too.
-        let needs_launches = n_lacking > 0 || self.service.counts().on_draining_agents > 0;
-        if needs_launches && let Some(hold) = self.launch_refusal(definition) {
+        let must_move =
+            definition.app.instances > 0 && counted.iter().any(|it| it.must_move(definition));
+        let n_launches = n_lacking.max(usize::from(must_move));
+        if n_launches > 0
+            && let Some(hold) = self.launch_refusal(definition)
+        {
             // Nothing is killed that could not be replaced.
-            decision.demand = self.demand_if_any(definition, n_lacking, Some(hold));
+            decision.demand = self.demand_if_any(definition, n_launches, Some(hold));
             return decision;
         }
-        let step = self.next_step(definition, counted, scope);
+        let step = self.next_step(definition, counted, scope, spared);
         decision.demand = self.demand_for_step(definition, &step, n_lacking, scope);
         decision.kills.extend(step.kills);
         decision
@@ -77,16 +79,17 @@ impl<'a> Reconciler<'_, 'a> {
         definition: &Definition,
         mut counted: Vec<&'a Instance>,
         scope: InstanceScope,
+        spared: &[&'a Instance],
     ) -> RolloutStep<'a> {
         let n_free_slots = free_slots(definition, self.service, &counted, scope);
         let mut selector = KillSelector::new(self, definition, &counted);
-        sort_best_first(definition, &mut counted, &|it| {
-            agent_just_returned(self.inputs, it)
-        });
+        self.sort_best_first(definition, &mut counted);
         let candidates = KillCandidates::new(definition, counted);
         let n_launches = n_launches_needed(definition, &candidates).min(n_free_slots);
 
-        selector.select_unwanted(candidates.unwanted.into_iter().rev());
+        let spared: BTreeSet<_> = spared.iter().map(|it| it.id()).collect();
+        let unwanted = candidates.unwanted.into_iter().rev();
+        selector.select_unwanted(unwanted.filter(|it| !spared.contains(it.id())));
         selector.select_moved(
             candidates.to_move.into_iter().rev(),
             candidates.n_current,
@@ -151,9 +154,8 @@ impl<'a> KillCandidates<'a> {
             .into_iter()
             .partition(|it| it.runs_config_of(definition));
         let n_current = current.len();
-        let (mut to_move, mut staying): (Vec<_>, Vec<_>) = current
-            .into_iter()
-            .partition(|it| it.is_on_draining_agent && !app.has_persistent_volumes());
+        let (mut to_move, mut staying): (Vec<_>, Vec<_>) =
+            current.into_iter().partition(|it| it.must_move(definition));
         if n_current > wanted && !app.constraints.is_empty() {
             // The extra instance may be the replacement of one that moves. Under constraints, the instance to kill is
             // the one whose place (such as its rack) the replacement has taken.

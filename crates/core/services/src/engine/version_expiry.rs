@@ -61,11 +61,10 @@ pub(super) fn versions_beyond_limits(
 
 fn is_still_needed(service: &Service, version: Version, revision: &Revision) -> bool {
     let is_deletion = revision.definition().is_none();
-    // The old version that keeps running while the newest cannot take over yet.
-    let fallback = service.definition().and_then(|it| it.progress.fallback);
+    let undo_target = service.change.as_ref().and_then(|it| it.before);
     (is_deletion && has_volumes_to_destroy(service, version))
-        || fallback.is_some_and(|it| it.version == version)
-        || service.rollback_target.is_some_and(|it| it <= version)
+        || service.rollout.needed_versions().any(|it| it == version)
+        || undo_target.is_some_and(|it| it <= version)
 }
 
 /// Whether a volume still exists that this deletion of the app destroys.

@@ -57,14 +57,10 @@ fn spare_versions<'a>(
         .filter(|id| may_be_pruned(catalog, id, capacity))
     {
         let service = &catalog.services[id];
-        let last_good = service.last_good_version(inputs.wall);
         // With a limit of one, every version except the newest is spare, unless the app still needs it.
         let versions_max = 1;
-        // The last good version stays as the target of a rollback, with all after it.
-        let spare_newest_first = versions_beyond_limits(service, versions_max)
-            .filter(|version| last_good.is_none_or(|it| *version < it));
         let mut cumulative = StoreSize::default();
-        for version in spare_newest_first {
+        for version in versions_beyond_limits(service, versions_max) {
             let bytes = service.version(version).map_or(0, |it| it.bytes);
             cumulative = cumulative + StoreSize::from_document(Some(bytes));
             let rank = if is_short_of_documents {

@@ -1,8 +1,5 @@
 //! The messages about an app that fails, is down, or serves with too few instances. `None` means that it has no such
 //! problem.
-//!
-//! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
-//! command, or a canary.
 
 use regency_types::{ClusterTime, DurationMs, TaskState};
 
@@ -15,7 +12,7 @@ const START_GRACE_PERIOD: DurationMs = DurationMs::from_secs(60);
 const CAUSE_MAX: usize = 200;
 
 pub(super) fn failing_message(service: &Service) -> String {
-    if let Some(gate) = service.gate_message().filter(|_| service.has_failed_gate()) {
+    if let Some(gate) = service.failure_message() {
         return format!("app {} is not deployed: {gate}", service.id);
     }
     let failures = service.failures().cloned().unwrap_or_default();
@@ -112,8 +109,8 @@ pub(super) fn gated_message(service: &Service, now: ClusterTime) -> Option<Strin
     let has_serving_instance = service.counts().serving > 0;
     let newest = service
         .definition()
-        .filter(|it| it.progress.is_at_gate() && has_serving_instance)?;
-    if service.deployment.is_none() && !service.has_failed_gate() {
+        .filter(|_| service.rollout.is_at_gate() && has_serving_instance)?;
+    if service.deployment.is_none() && !service.rollout.phase().has_failed() {
         let gate = service
             .gate_message()
             .unwrap_or_else(|| "its canary does not serve".to_owned());
@@ -133,7 +130,7 @@ fn old_version_shortage_message(
     let id = &service.id;
     // The fallback is the old version, with the number of instances that it is to keep during the upgrade.
     let old = service.fallback()?;
-    if !newest.progress.awaits_user_decision() || old.app.every_agent {
+    if !service.rollout.phase().awaits_decision() || old.app.every_agent {
         return None;
     }
     let live_and_reachable = service

@@ -8,6 +8,7 @@
 //! *ledger* is the stored list of the volumes that its instances return to, and of those that were lost.
 
 use regency_api::short_id;
+use regency_wire::app_volumes::MISSING_DATA_TEXT;
 
 use crate::volume::{Ownership, WipedInstances};
 use crate::{Catalog, Rights, Service};
@@ -82,6 +83,18 @@ pub(super) fn undestroyed_message(
 /// outdated data.
 pub(super) fn lost_volume_message(service: &Service) -> Option<String> {
     let id = &service.id;
+    let attempts = service
+        .failures()
+        .into_iter()
+        .flat_map(|it| it.attempts.front());
+    if let Some(cause) = attempts
+        .map(|it| it.cause_of_end())
+        .find(|it| it.contains(MISSING_DATA_TEXT))
+    {
+        return Some(format!(
+            "app {id} does not start on an empty volume: {cause:.400}; mount its disk, or give the data up with 'regency service wipe'"
+        ));
+    }
     let Some(lost) = service.ledger.lost.first() else {
         if let Some(newer) = service.ledger.newer_orphans.first() {
             return Some(format!(

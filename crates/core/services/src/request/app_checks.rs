@@ -2,10 +2,7 @@
 //!
 //! An *orphan* is an instance or a volume whose app has no definition, as after a restore from an older backup.
 
-use regency_state::{
-    FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_DISCOVERY, FEATURE_LEVEL_ORPHANS,
-    FEATURE_LEVEL_SECRETS,
-};
+use regency_state::{FEATURE_LEVEL_ORPHANS, FEATURE_LEVEL_SECRETS};
 
 use crate::app::App;
 use crate::{Error, Service};
@@ -14,15 +11,8 @@ pub(super) fn check_feature_level(app: &App, level: u32) -> Result<(), Error> {
     if !app.secrets.is_empty() || app.secret_uses().next().is_some() {
         Error::require_level("a secret", FEATURE_LEVEL_SECRETS, level)?;
     }
-    if app.uses_discovery_fields() {
-        Error::require_level(
-            "'upstreams' or 'shutdownDelaySeconds'",
-            FEATURE_LEVEL_DISCOVERY,
-            level,
-        )?;
-    }
-    if let Some(field) = app.first_field_needing_applications_level() {
-        Error::require_level(field, FEATURE_LEVEL_APPLICATIONS, level)?;
+    for field in app.added_fields() {
+        Error::require_level(&format!("'{}'", field.name), field.feature_level, level)?;
     }
     Ok(())
 }

@@ -166,7 +166,7 @@ impl<'a> Draft<'a> {
                 "{id} is not restarted while it is {reason}"
             )));
         }
-        if definition.progress.is_at_gate() {
+        if service.rollout.is_at_gate() {
             return Err(Error::Conflict(format!(
                 "{id} is not restarted while its upgrade is at a gate, which keeps the old instances; finish the upgrade, roll it back, or kill single instances"
             )));

@@ -66,7 +66,7 @@ impl Draft<'_> {
     }
 
     /// Checks that the caller may replace the newest stored version of an app, and the version that serves.
-    fn authorize_replaced_versions(&self, id: &PathId) -> Result<(), Error> {
+    pub(super) fn authorize_replaced_versions(&self, id: &PathId) -> Result<(), Error> {
         let Some(service) = self.catalog.service(id) else {
             return Ok(());
         };

@@ -1,7 +1,4 @@
 //! The choice of the configuration of an app's new version, which decides whether its instances are restarted.
-//!
-//! Versions that need no restart between them, as after scaling, share a *configuration*, which is identified by the
-//! first of them.
 
 use super::draft::Draft;
 use crate::app::App;
@@ -31,7 +28,7 @@ impl Draft<'_> {
         // Undoing an upgrade by applying the earlier file keeps the instances that still serve.
         let still_serving = service
             .versions()
-            .filter(|earlier| !service.was_bad(earlier.version) && earlier.app.has_config_of(app))
+            .filter(|earlier| service.was_stable(earlier) && earlier.app.has_config_of(app))
             .find(|earlier| service.is_served_by(earlier));
         still_serving.map_or(new_config, |earlier| earlier.config)
     }

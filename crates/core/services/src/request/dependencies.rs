@@ -45,11 +45,12 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<AppChange>, Error> {
             // canary.
             before: catalog
                 .service(id)
-                .and_then(|it| it.version_serving_during_gate())
-                .or(before.map(|it| it.version)),
+                .and_then(|it| it.published_version())
+                .map(|it| it.version),
             step: 0,
             successor: None,
             is_takeover: false,
+            is_replaced: false,
         });
     }
     let numbered = steps.into_values().enumerate();

@@ -1,37 +1,31 @@
-//! The effect of an app's gates on the apps that depend on it: their new versions wait with it, and go back with it.
+//! The effect of a request on the apps that depend on those it names: their candidates wait with them, and go back with them.
 //!
-//! A *gate* is a step that a new version passes before it replaces the old one, such as a `beforeDeploy` command.
-//!
-//! Example: one request upgrades `/db`, with a migration, and `/web`, which depends on it. The new `/web` waits for
-//! the migration. If `/db` is rolled back before that ends, so is `/web`. If that is impossible, `/web` is *halted*:
-//! its new version does not start until a user applies it again.
+//! Example: one request upgrades `/db` and `/web`, which depends on it. The new `/web` waits until the new `/db` serves.
+//! If `/db` is rolled back before that, so is `/web`. If that is impossible, `/web` is halted.
 
 use super::Draft;
 use crate::dependencies::DependencyGraph;
-use crate::progress::Progress;
-use crate::{Definition, Error, PathId, Service, progress};
+use crate::rollout::{self, Event, Wait};
+use crate::{Definition, Error, PathId, Service, Version};
 
 impl Draft<'_> {
-    /// Makes each upgraded app wait if the request names a dependency of it that is at a gate. The wait is stored
-    /// with the version, so that it outlasts scaling, further changes and its deployment.
+    /// Makes each new candidate wait if the request names an unfinished dependency of it, or deletes an app.
     pub(super) fn make_dependents_wait(&mut self) -> Result<(), Error> {
-        for id in self.upgrades_behind_gates()? {
+        for (id, wait) in self.new_waits()? {
+            let Some(Some(definition)) = self.apps.get(&id) else {
+                continue;
+            };
+            let rollout = self.rollout_of(&definition.app, definition.config, Some(wait));
             if let Some(Some(definition)) = self.apps.get_mut(&id) {
-                let service = self.catalog.service(&id);
-                definition.progress.awaits_dependencies_since = Some(self.context.now);
-                // The fallback is the old version, which is kept during the wait.
-                definition.progress.fallback =
-                    service.and_then(|it| progress::fallback(&definition.app, self.catalog, it));
+                definition.record = rollout.record();
             }
         }
         Ok(())
     }
 
-    /// The upgraded apps that depend on an app which the request names, and which is at a gate.
-    fn upgrades_behind_gates(&self) -> Result<Vec<PathId>, Error> {
-        let named_by_request = &self.deployment.scope;
-        let is_at_gate = |id: &PathId| named_by_request.contains(id) && self.will_be_at_gate(id);
-        if !named_by_request.iter().any(is_at_gate) {
+    fn new_waits(&self) -> Result<Vec<(PathId, Wait)>, Error> {
+        let named = &self.deployment.scope;
+        if named.len() < 2 {
             return Ok(Vec::new());
         }
         let graph = DependencyGraph {
@@ -39,68 +33,111 @@ impl Draft<'_> {
             apps: &self.apps,
             groups: &self.groups,
         };
-        // `config` is the version that introduced a definition's configuration. It equals `version` after an upgrade,
-        // and is an earlier version after scaling or a rollback.
-        let upgraded = self
+        let is_new_candidate = |it: &&Definition| {
+            let before = self.catalog.definition(&it.app.id);
+            before.is_none_or(|before| before.config != it.config)
+                && it.planned_rollout().has_candidate()
+        };
+        let candidates = self
             .apps
             .values()
             .flatten()
-            .filter(|it| it.config == it.version)
+            .filter(is_new_candidate)
             .map(|it| &it.app.id);
-        let dependency_at_gate = graph.find_dependencies(upgraded.clone(), is_at_gate)?;
-        let dependents = upgraded.filter(|id| dependency_at_gate[id].is_some());
-        Ok(dependents.cloned().collect())
+        let is_gated = |id: &PathId| named.contains(id) && self.will_be_gated(id);
+        let gated = graph.find_dependencies(candidates.clone(), is_gated)?;
+        let earliest = graph
+            .max_over_dependencies(candidates.clone(), |id, below: Option<_>| {
+                below.max(self.unfinished_version(id).map(std::cmp::Reverse))
+            })?;
+        let deletion = self
+            .apps
+            .values()
+            .any(Option::is_none)
+            .then_some(self.deployment.version);
+        let waits = candidates.filter_map(|id| {
+            let wait = Wait {
+                since: self.context.now,
+                from: earliest[id].map(|it| it.0).or(deletion)?,
+                is_behind_gate: gated[id].is_some(),
+                halt: None,
+            };
+            Some((id.clone(), wait))
+        });
+        Ok(waits.collect())
     }
 
-    /// Whether an app is at a gate once the request is stored.
-    fn will_be_at_gate(&self, id: &PathId) -> bool {
-        let definition: Option<&Definition> = match self.apps.get(id) {
-            Some(changed) => changed.as_ref(),
-            None => self.catalog.definition(id).map(AsRef::as_ref),
-        };
-        definition.is_some_and(|it| it.progress.is_at_gate())
+    /// The version of an app that the request names, if that has yet to be deployed.
+    fn unfinished_version(&self, id: &PathId) -> Option<Version> {
+        if self.apps.contains_key(id) {
+            return Some(self.deployment.version);
+        }
+        let service = self
+            .catalog
+            .service(id)
+            .filter(|_| self.deployment.scope.contains(id))?;
+        service.unfinished_version(self.catalog)
     }
 
-    /// Rolls back or halts the apps that wait for a gate which this request gives up. Otherwise they would start
-    /// without the migration that they wait for. Their new versions never ran, so going back restarts nothing.
+    fn will_be_gated(&self, id: &PathId) -> bool {
+        match self.apps.get(id) {
+            Some(changed) => changed
+                .as_ref()
+                .is_some_and(|it| it.planned_rollout().is_gated()),
+            None => self
+                .catalog
+                .service(id)
+                .is_some_and(|it| it.rollout.is_gated()),
+        }
+    }
+
+    /// Rolls back or halts the apps that wait for a version which this request gives up. Their candidates never ran, so
+    /// going back restarts nothing.
     pub(super) fn roll_back_or_halt_dependents(&mut self) -> Result<(), Error> {
         let catalog = self.catalog;
-        let is_given_up = |id: &PathId| self.gives_up_gate_of(id);
-        if !self.apps.keys().any(is_given_up) {
+        if !self.apps.keys().any(|id| self.gives_up(id)) {
             return Ok(());
         }
-        let is_waiting = |id: &&PathId| {
-            let is_named_by_request = self.deployment.scope.contains(*id);
-            !is_named_by_request
-                && catalog
-                    .definition(id)
-                    .is_some_and(|it| it.progress.awaits_dependencies_since.is_some())
-        };
-        // `blocked_apps` also contains apps that only wait for their own `beforeDeploy` command.
-        let waiting: Vec<&PathId> = catalog.blocked_apps.iter().filter(is_waiting).collect();
-        let given_up_dependency = DependencyGraph::from_catalog(catalog)
-            .find_dependencies(waiting.iter().copied(), is_given_up)?;
-        for id in waiting {
-            if let Some(dependency) = given_up_dependency[id] {
+        let blocked = catalog.blocked_apps.iter();
+        let waiting: Vec<(&PathId, &Wait)> = blocked
+            .filter(|id| !self.deployment.scope.contains(*id))
+            .filter_map(|id| Some((id, catalog.services[id].rollout.wait()?)))
+            .collect();
+        let latest = DependencyGraph::from_catalog(catalog).max_over_dependencies(
+            waiting.iter().map(|(id, _)| *id),
+            |id, below: Option<_>| {
+                let service = &catalog.services[id];
+                let given_up = service.definition().filter(|_| self.gives_up(id));
+                below.max(given_up.map(|it| (service.rollout.is_gated(), it.version, id)))
+            },
+        )?;
+        for (id, wait) in waiting {
+            if let Some((is_gated, version, dependency)) = latest[id]
+                && (is_gated || version >= wait.from)
+            {
                 self.roll_back_or_halt(&catalog.services[id], dependency)?;
             }
         }
         Ok(())
     }
 
-    /// Whether the request deletes or rolls back an app that is at a gate.
-    fn gives_up_gate_of(&self, id: &PathId) -> bool {
-        let catalog = self.catalog;
-        let Some(before) = catalog.definition(id).filter(|it| it.progress.is_at_gate()) else {
+    /// Whether the request deletes an app, or returns it to an earlier configuration or to its stable settings.
+    fn gives_up(&self, id: &PathId) -> bool {
+        let (Some(after), Some(service)) = (self.apps.get(id), self.catalog.service(id)) else {
             return false;
         };
-        let Some(after) = self.apps.get(id) else {
+        let Some(before) = service.definition() else {
             return false;
         };
-        let is_deleted = after.is_none();
-        // A rollback returns to a configuration that an earlier version introduced.
-        let is_rolled_back = after.as_ref().is_some_and(|it| it.config < before.config);
-        is_deleted || is_rolled_back
+        let stable = service
+            .rollout
+            .stable
+            .and_then(|it| service.version(it.version));
+        after.as_ref().is_none_or(|after| {
+            let is_reverted =
+                stable.is_some_and(|it| it.has_settings_of(after) && !it.has_settings_of(before));
+            after.config < before.config || is_reverted
+        })
     }
 
     fn roll_back_or_halt(&mut self, service: &Service, dependency: &PathId) -> Result<(), Error> {
@@ -120,16 +157,15 @@ impl Draft<'_> {
             return self.return_to_version(&old);
         }
         let event = if is_removed { "removed" } else { "rolled back" };
-        // The reason is stored with the app, and quotes at most 100 characters of the dependency's id.
-        let progress = Progress {
-            halt_reason: Some(format!(
-                "its dependency {:.100} was {event} at a gate",
-                dependency.as_str()
-            )),
-            ..newest.progress.clone()
-        };
-        self.progress_writes
-            .extend(service.progress_write(&self.catalog.state, progress));
+        let reason = format!("its dependency {:.100} was {event}", dependency.as_str());
+        let halted = rollout::next(
+            self.catalog,
+            service,
+            Event::DependencyGivenUp(reason),
+            self.context.now,
+        );
+        self.rollout_writes
+            .extend(service.rollout_write(&self.catalog.state, &halted));
         Ok(())
     }
 }

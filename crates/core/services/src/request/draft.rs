@@ -34,7 +34,7 @@ pub(super) struct Draft<'a> {
     pub(super) predecessors: Vec<Deployment>,
     /// Changes to rollouts in progress that make no new version: the promotion of a canary, or the halt of an app that
     /// waits for a dependency.
-    pub(super) progress_writes: Vec<DocumentWrite>,
+    pub(super) rollout_writes: Vec<DocumentWrite>,
 
     // The kind of request.
     /// Whether the request undoes a running deployment.
@@ -111,7 +111,7 @@ impl<'a> Draft<'a> {
             apps_with_given_labels: BTreeSet::new(),
             apps_with_given_before_deploy: BTreeSet::new(),
             apps_with_given_dependencies: BTreeSet::new(),
-            progress_writes: Vec::new(),
+            rollout_writes: Vec::new(),
             names: catalog.names.clone(),
             shared_groups: BTreeSet::new(),
             auto_rollback_reason: None,

@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::apps::{id_in, member_id};
 use super::{Draft, UpdateMode};
 use crate::app::multiply_count;
-use crate::{Error, Group, PathId, PathIdError, Unrestricted, Version, view};
+use crate::{Error, Group, PathId, Unrestricted, Version, view};
 
 /// The JSON body of a group. A list that is given replaces the group's; an absent one leaves it unchanged. Members are
 /// skipped here and read from the JSON itself; otherwise each level of a tree would copy all levels below it.
@@ -28,21 +28,10 @@ struct GroupBody {
     version: Option<Version>,
 }
 
-/// Resolves a dependency of a group. As in Marathon, the path is relative to the group itself: for `/shop/web`,
-/// `../data` is `/shop/data`. A group cannot depend on its own contents, so a path that would lead into it is relative
-/// to its parent instead: `data` is also `/shop/data`.
-fn dependency_of(group: &PathId, text: &str) -> Result<PathId, PathIdError> {
-    let path = group.join(text)?;
-    if path.is_within(group) {
-        group.parent().join(text)
-    } else {
-        Ok(path)
-    }
-}
-
 fn resolve_dependencies(group: &PathId, paths: &[String]) -> Result<Vec<PathId>, Error> {
     let resolve = |(n, text): (usize, &String)| {
-        dependency_of(group, text)
+        group
+            .group_dependency(text)
             .map_err(|reason| Error::invalid(format!("/dependencies({n})"), reason))
     };
     paths.iter().enumerate().map(resolve).collect()

@@ -1,33 +1,24 @@
 //! The effect of a request on running deployments of the same apps: it is refused, supersedes them, or takes the apps
 //! over.
 //!
-//! A running deployment locks its apps. When the leader plans a request that changes a locked app, it chooses a
-//! `LockAction` for that deployment, from the state of the lock and from whether the request has `force`.
-//!
-//! To *supersede* the deployment ends it as failed. To *take an app over* leaves it running as a *predecessor*, which
-//! waits for the result of the new deployment, its *successor*. The successor may inherit the app's *rollback target*
-//! (`AppChange::before`), the version to which a rollback returns.
-//!
-//! A *gate* is a step that a new version passes before it replaces the old one: its dependencies, its `beforeDeploy`
-//! command or its canary.
+//! To *supersede* a deployment ends it as failed. To *take an app over* leaves it running as a *predecessor*, which
+//! waits for the result of the new deployment, its *successor*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_api::short_id;
+use regency_types::WallTime;
 
 use super::Draft;
-use super::lock_state::LockState;
-use crate::{AppChange, Catalog, Deployment, Error, Version};
+use crate::rollout::Phase;
+use crate::{Action, AppChange, Catalog, Deployment, Error, Service, Status, Version};
 
-/// What a request does about a running deployment that locks one of its apps.
+/// What a request does about a running deployment that has one of its apps.
 enum LockAction {
-    /// Fails the request.
     Refuse,
-    /// Leaves the deployment running, and takes over the apps that the request changes.
     TakeOver,
-    /// Ends the deployment. If `deployments_that_survive_force` spares it, the apps are taken over instead.
-    SupersedeUnlessSpared,
+    Supersede,
 }
 
 impl<'a> Draft<'a> {
@@ -37,19 +28,13 @@ impl<'a> Draft<'a> {
             "superseded by deployment {}",
             short_id::deployment(&self.deployment.id)
         );
-        let spared_ids = self.deployments_that_survive_force();
         let mut blocking_ids = Vec::new();
         let mut predecessors = Vec::new();
         for deployment in self.locking_deployments() {
-            match self.action_on_lock(deployment) {
+            match self.action_on_lock(deployment)? {
                 LockAction::Refuse => blocking_ids.push(deployment.id.clone()),
                 LockAction::TakeOver => predecessors.push(Deployment::clone(deployment)),
-                LockAction::SupersedeUnlessSpared if spared_ids.contains(&deployment.id) => {
-                    // The apps are only taken over, but overriding the lock needs the same rights as superseding.
-                    self.authorize_ending(deployment)?;
-                    predecessors.push(Deployment::clone(deployment));
-                }
-                LockAction::SupersedeUnlessSpared => {
+                LockAction::Supersede => {
                     self.abandon_deployment(deployment, reason.clone())?;
                 }
             }
@@ -75,24 +60,53 @@ impl<'a> Draft<'a> {
         deployments.map(Arc::as_ref).collect()
     }
 
-    /// Chooses the action from the state of one deployment's lock.
-    fn action_on_lock(&self, deployment: &Deployment) -> LockAction {
-        let is_auto_rollback = self.auto_rollback_reason.is_some();
-        match self.lock_of(deployment) {
-            // With `force`, these two states are treated alike. The next two arms are for requests without `force`.
-            LockState::NeedsForce | LockState::NoLongerNeeded if self.context.force => {
-                LockAction::SupersedeUnlessSpared
+    fn action_on_lock(&self, deployment: &Deployment) -> Result<LockAction, Error> {
+        let catalog = self.catalog;
+        let is_named = |change: &&AppChange| self.apps.contains_key(&change.app);
+        let service = |change: &AppChange| catalog.service(&change.app);
+        let is_stalled = |change: &AppChange| {
+            service(change).is_some_and(|it| is_stalled(catalog, it, self.context.wall))
+        };
+        let unfinished: Vec<_> = deployment
+            .own_changes()
+            .filter(|it| needs_lock(catalog, it))
+            .collect();
+        let has_stalled_app = deployment.changes.iter().any(is_stalled);
+        if !self.context.force {
+            if unfinished.is_empty() {
+                return Ok(LockAction::TakeOver);
             }
-            LockState::NeedsForce => LockAction::Refuse,
-            LockState::NoLongerNeeded => LockAction::TakeOver,
-            // A deployment with other apps keeps running, even with `force`. Otherwise those apps would start without
-            // waiting for the app at the gate. An automatic rollback is the exception, because its purpose is to end
-            // the failed deployment and undo it.
-            LockState::AtGate { has_other_apps } if has_other_apps && !is_auto_rollback => {
-                LockAction::TakeOver
+            // A further request is the way out of a failure or a canary. It interrupts nothing that makes progress.
+            if !has_stalled_app
+                || unfinished
+                    .iter()
+                    .copied()
+                    .filter(is_named)
+                    .any(|it| !is_stalled(it))
+            {
+                return Ok(LockAction::Refuse);
             }
-            LockState::AtGate { .. } => LockAction::SupersedeUnlessSpared,
         }
+        // Apps that wait keep their deployment, by which commands follow them and their labels act.
+        let is_at_gate =
+            |change: &AppChange| service(change).is_some_and(|it| it.rollout.is_at_gate());
+        let leaves_waiting_apps = (has_stalled_app || deployment.changes.iter().any(is_at_gate))
+            && !unfinished.iter().all(is_named);
+        let mut awaited = catalog
+            .running_deployments()
+            .flat_map(Deployment::successors);
+        if !leaves_waiting_apps && !awaited.any(|id| *id == deployment.id) {
+            return Ok(LockAction::Supersede);
+        }
+        if unfinished
+            .iter()
+            .copied()
+            .filter(is_named)
+            .any(|it| !is_stalled(it) && !is_at_gate(it))
+        {
+            self.authorize_ending(deployment)?;
+        }
+        Ok(LockAction::TakeOver)
     }
 
     /// Links the predecessors' changes of the same apps to this deployment, which inherits their rollback targets.
@@ -110,6 +124,9 @@ impl<'a> Draft<'a> {
             if !earlier.is_done(self.catalog) {
                 change.before = inherited_target(self.catalog, earlier).or(change.before);
                 change.is_takeover = true;
+                earlier.is_replaced = change.action != Action::Scale
+                    && earlier.action != Action::Stop
+                    && needs_lock(self.catalog, earlier);
             }
             earlier.successor = Some(self.deployment.id.clone());
         }
@@ -124,4 +141,30 @@ fn inherited_target(catalog: &Catalog, earlier: &AppChange) -> Option<Version> {
     let service = catalog.services.get(&earlier.app)?;
     let target = service.version(earlier.before?)?;
     (target.config != service.definition()?.config).then_some(target.version)
+}
+
+/// Whether an app has failed or waits for a user's decision, or waits for a gate or for such an app.
+fn is_stalled(catalog: &Catalog, service: &Service, wall: WallTime) -> bool {
+    let awaited = |it: &&Service| catalog.service(catalog.awaited_app(&it.id)?);
+    std::iter::successors(Some(service), awaited).any(|it| {
+        let phase = it.rollout.phase();
+        phase.awaits_decision()
+            || matches!(phase, Phase::Waiting(wait) if wait.is_behind_gate)
+            || it.status(wall) == Status::Failing
+            || it
+                .definition()
+                .is_some_and(|it| it.app.unsupported_reason().is_some())
+    })
+}
+
+/// Whether a change still needs its lock. Two kinds of unfinished apps do not:
+///
+/// - One that lacks only the default minimum uptime. Marathon has no such wait, so its clients send their next request
+///   as soon as the tasks run.
+/// - One whose instances contradict a restored backup. Its rollout stops until a request settles which is right.
+fn needs_lock(catalog: &Catalog, change: &AppChange) -> bool {
+    let is_exempt = |service: &Service| {
+        service.lacks_only_default_uptime() || service.backup_contradiction().is_some()
+    };
+    !change.is_done(catalog) && !catalog.service(&change.app).is_some_and(is_exempt)
 }

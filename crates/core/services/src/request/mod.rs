@@ -17,7 +17,6 @@ mod draft;
 mod group_rights;
 mod groups;
 mod kills;
-mod lock_state;
 mod locks;
 mod new_version;
 mod path_conflicts;
@@ -27,7 +26,6 @@ mod retry;
 mod rollback;
 mod seal;
 mod size_limits;
-mod spared_deployments;
 mod upstreams;
 
 use regency_state::DocumentWrite;
@@ -66,6 +64,8 @@ pub enum Request {
     UpdateGroup(PathId, Value),
     /// Deletes a group with all in it.
     DeleteGroup(PathId),
+    /// Takes back the last change of an app, usually with the other apps of its running deployment.
+    RollBackApp(PathId, RollbackScope),
     /// Ends a deployment and undoes it by another.
     RollBack(String),
     /// Ends a deployment. Its apps keep their new definitions.
@@ -81,6 +81,17 @@ pub enum UpdateMode {
     Merge,
     /// They stay, and the app must exist.
     Patch,
+}
+
+/// The apps that the rollback of an app covers, beside those that wait for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub enum RollbackScope {
+    /// That app.
+    Only,
+    /// Those of its running deployment, unless the app is at a gate.
+    Usual,
+    /// Those of its running deployment.
+    Deployment,
 }
 
 /// The selection of tasks to kill.
@@ -160,7 +171,7 @@ impl Request {
                 format!("got '{expected:.20}', expected a number, in a change of one app"),
             )
         };
-        let (Self::UpdateApp(id, ..) | Self::Promote(id)) = self else {
+        let (Self::UpdateApp(id, ..) | Self::Promote(id) | Self::RollBackApp(id, _)) = self else {
             return Err(invalid());
         };
         let expected: u32 = expected.parse().map_err(|_| invalid())?;
@@ -207,6 +218,7 @@ impl Request {
             Self::CreateGroup(id, body) => draft.create_group(id, body),
             Self::UpdateGroup(id, body) => draft.update_group(id, body),
             Self::DeleteGroup(id) => draft.delete_group(id),
+            Self::RollBackApp(id, scope) => draft.roll_back_app(id, *scope),
             Self::RollBack(id) => draft.roll_back(id),
             Self::Cancel(id) => draft.cancel(id),
         }?;

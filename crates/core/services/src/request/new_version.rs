@@ -3,23 +3,19 @@
 //! The draft reads the existing apps from the *catalog*. An *orphan* is an instance that still runs although its app
 //! has no definition. A new app with the same id takes the orphans over.
 //!
-//! Versions that need no restart between them, as after scaling, share a *configuration*, which is identified by the
-//! first of them.
-//!
 //! After a restore from a backup, agents may run a newer version of an app than the stored one. A user settles that by
 //! sending the app's whole definition, which *confirms* it as current.
 
 use std::sync::Arc;
 
 use regency_api::plan::VersionOutcome;
-use regency_state::FEATURE_LEVEL_AUTOSCALING;
 
 use super::app_checks::{
     check_feature_level, check_takeover, check_volumes_unchanged, refuse_manual_scaling,
 };
 use super::draft::Draft;
 use crate::app::App;
-use crate::progress::NewVersion;
+use crate::rollout::{self, Event, NewVersion, Rollout, Wait};
 use crate::{Definition, Error, PathId, Service, Version};
 
 impl Draft<'_> {
@@ -78,26 +74,33 @@ impl Draft<'_> {
         let version = self.deployment.version;
         let config = config.unwrap_or_else(|| self.choose_config(&app));
         let names = self.grant_names(&app, config);
-        let new_version = NewVersion {
-            app: &app,
-            version,
-            config,
-            gives_before_deploy: self.apps_with_given_before_deploy.contains(&app.id),
-            gives_dependencies: self.apps_with_given_dependencies.contains(&app.id),
-            now: self.context.now,
-        };
-        let progress = new_version.progress(self.catalog);
+        let record = self.rollout_of(&app, config, None).record();
         Definition {
             app,
             version,
             config,
             created: version,
             names,
-            progress,
+            record,
             number: Some(1),
             rollback_reason: self.auto_rollback_reason.map(str::to_owned),
             ..Definition::default()
         }
+    }
+
+    /// The rollout that an app has with this request's version.
+    pub(super) fn rollout_of(&self, app: &App, config: Version, wait: Option<Wait>) -> Rollout {
+        let new = NewVersion {
+            app,
+            version: self.deployment.version,
+            config,
+            wait,
+            gives_before_deploy: self.apps_with_given_before_deploy.contains(&app.id),
+            gives_dependencies: self.apps_with_given_dependencies.contains(&app.id),
+        };
+        let unknown = Service::new(app.id.clone());
+        let service = self.catalog.service(&app.id).unwrap_or(&unknown);
+        rollout::next(self.catalog, service, Event::Defined(new), self.context.now)
     }
 
     /// Makes `definition` the successor of the app's stored version, if there is one.
@@ -157,11 +160,6 @@ impl Draft<'_> {
         let Some(policy) = &app.autoscale else {
             return Ok(());
         };
-        Error::require_level(
-            "'autoscale'",
-            FEATURE_LEVEL_AUTOSCALING,
-            self.catalog.feature_level,
-        )?;
         let count = match self.catalog.definition(&app.id).map(|it| &it.app) {
             // The autoscaler has chosen the current count.
             Some(before) if before.autoscale.is_some() => before.instances,
@@ -207,11 +205,16 @@ impl Draft<'_> {
 }
 
 /// Whether `new` only repeats `stored`. Retrying a failed `beforeDeploy` command, or resuming a halted wait for
-/// dependencies, alters the progress, and so is a change even if the app is the same.
+/// dependencies, alters the rollout, and so is a change even if the app is the same.
 fn is_unchanged(stored: &Arc<Definition>, new: &Definition) -> bool {
+    let n_failed_gates = |it: &Definition| {
+        it.planned_rollout()
+            .gates()
+            .filter(|it| it.has_failed())
+            .count()
+    };
     has_stored_app(stored, &new.app)
-        && stored.progress.before_deploy == new.progress.before_deploy
-        && stored.progress.halt_reason == new.progress.halt_reason
+        && n_failed_gates(stored) == n_failed_gates(new)
         && stored.config == new.config
         && stored.names.clone().unwrap_or_default() == new.names.clone().unwrap_or_default()
 }

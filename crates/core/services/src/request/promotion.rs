@@ -1,42 +1,29 @@
 //! The request that ends the pause of a canary.
-//!
-//! A *canary* is a few instances of a new version that serve beside all old ones. *Promoting* it lets the upgrade
-//! replace the rest. The *fallback* is the old version, whose failed instances are still replaced during the upgrade.
 
 use super::Draft;
-use crate::progress::CanaryPhase;
+use crate::rollout::{self, Event};
 use crate::{Definition, Error, PathId, Service};
 
 impl Draft<'_> {
     pub(super) fn promote(&mut self, id: &PathId) -> Result<(), Error> {
         let (service, definition) = self.catalog.app(id, self.context.rights)?;
-        // The first check covers stopping the app. A promotion also starts instances, so the second check requires the
-        // rights to run it.
+        // A promotion replaces the old version, and needs the rights of any such change.
         self.authorize_and_add_to_scope(id)?;
+        self.authorize_replaced_versions(id)?;
         self.authorize(Some(&definition.app.run_as()))?;
         let refuse =
             |reason: String| Err(Error::Conflict(format!("{id} is not promoted: {reason}")));
-        let Some(phase) = definition.progress.canary else {
+        if service.rollout.canary().is_none() {
             return refuse("no upgrade of it is at a canary".to_owned());
-        };
+        }
         if let Some(reason) = promotion_obstacle(service, definition, self.context.force) {
             return refuse(reason);
         }
-        let mut progress = definition.progress.with_canary(None, self.context.now);
-        // A forced promotion may come before any new instance serves. In that case the old version remains the
-        // fallback, provided that it was serving when the upgrade began. In all other cases the fallback ends with this
-        // write, which saves the engine a write of its own.
-        let is_new_version_unproven =
-            phase == CanaryPhase::Starting && service.counts().up_to_date == 0;
-        let has_old_version_served = progress.fallback.is_some_and(|it| it.has_served);
-        let keeps_fallback = is_new_version_unproven && has_old_version_served;
-        if !keeps_fallback {
-            progress.fallback = None;
-        }
+        let promoted = rollout::next(self.catalog, service, Event::Promoted, self.context.now);
         // This request is recorded like a deployment, but clients see only the deployment of the upgrade.
         self.deployment.is_exposed_to_clients = false;
-        self.progress_writes
-            .extend(service.progress_write(&self.catalog.state, progress));
+        self.rollout_writes
+            .extend(service.rollout_write(&self.catalog.state, &promoted));
         Ok(())
     }
 }
@@ -46,7 +33,7 @@ fn promotion_obstacle(service: &Service, definition: &Definition, force: bool) -
         return Some(reason);
     }
     // Its dependencies and its `beforeDeploy` come before the canary.
-    if definition.awaits_dependencies_or_before_deploy()
+    if service.rollout.is_blocked()
         && let Some(reason) = service.gate_message()
     {
         return Some(reason);

@@ -34,7 +34,7 @@ fn may_be_resent_after_failover(first: &Deployment, draft: &Draft<'_>) -> bool {
         draft
             .catalog
             .service(&change.app)
-            .is_some_and(|it| it.has_failed_gate())
+            .is_some_and(|it| it.rollout.phase().has_failed())
     };
     has_leader_changed
         && draft.context.now.since(first.began) <= DEPLOYMENT_RETENTION

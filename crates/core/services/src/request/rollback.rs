@@ -1,12 +1,13 @@
 //! The requests that cancel a deployment or roll it back, and the return of an app to an earlier version.
-//!
-//! A `Draft` collects the changes of one request. Versions that need no restart between them, as after scaling, share a
-//! *configuration*, which is identified by the first of them.
 
 use regency_api::short_id;
 
+use super::RollbackScope;
 use super::draft::Draft;
-use crate::{AppChange, Definition, Deployment, Error, Version};
+use crate::{AppChange, Definition, Deployment, Error, PathId, Service, Version};
+
+/// Most spared apps that a deployment lists.
+const SPARED_MAX: usize = 20;
 
 impl<'a> Draft<'a> {
     pub(super) fn cancel(&mut self, id: &str) -> Result<(), Error> {
@@ -15,24 +16,122 @@ impl<'a> Draft<'a> {
         self.abandon_deployment(self.running_deployment(id)?, "canceled".to_owned())
     }
 
+    /// Marathon's rollback: each app of the deployment returns to the version that it had just before.
     pub(super) fn roll_back(&mut self, id: &str) -> Result<(), Error> {
         let deployment = self.running_deployment(id)?;
-        self.is_rollback = true;
         if let Some(successor) = deployment.last_successor(self.catalog) {
             return Err(Error::Conflict(format!(
                 "deployment {successor} has taken over the apps of {}; roll that one back",
                 deployment.id
             )));
         }
-        self.abandon_deployment(
-            deployment,
+        self.undo_deployment(deployment, Self::undo_change)
+    }
+
+    pub(super) fn roll_back_app(&mut self, id: &PathId, scope: RollbackScope) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let service = catalog.service(id);
+        let deployment = service.and_then(|it| it.deployment.as_ref());
+        // An app whose deletion is in progress has no definition.
+        let deployment = deployment.and_then(|id| self.running_deployment(id).ok());
+        let service = match service.filter(|_| deployment.is_some()) {
+            Some(service) => service,
+            None => catalog.app(id, self.context.rights)?.0,
+        };
+        self.authorize_and_add_to_scope(id)?;
+        self.check_rollback(service)?;
+        self.is_rollback = true;
+        // The running deployment is what the user takes back.
+        self.context.force = true;
+        let covers_deployment = match scope {
+            RollbackScope::Only => false,
+            RollbackScope::Usual => !service.rollout.is_gated(),
+            RollbackScope::Deployment => true,
+        };
+        match deployment.filter(|_| covers_deployment) {
+            Some(deployment) => self.undo_deployment(deployment, |draft, change| {
+                draft.take_back(&catalog.services[&change.app], change.app == *id)
+            })?,
+            None => self.take_back(service, true)?,
+        }
+        let after = self.apps.get(id).and_then(Option::as_ref);
+        self.deployment.returns_only_count = after
+            .zip(service.definition())
+            .is_some_and(|(after, before)| after.config == before.config);
+        Ok(())
+    }
+
+    /// Refuses the rollback of an app that has nothing to return to.
+    fn check_rollback(&self, service: &Service) -> Result<(), Error> {
+        let id = &service.id;
+        let is_undone = service
+            .definition()
+            .is_some_and(|it| it.rollback_reason.is_some());
+        let is_created = service
+            .change
+            .as_ref()
+            .is_some_and(|it| it.before.is_none());
+        let has_target =
+            service.rollback_release().is_some() || (is_created && !service.rollout.is_gated());
+        let reason = if service.change.is_some()
+            && (is_undone || !has_target && !service.rollout.has_candidate())
+        {
+            "is being rolled back already; for another version, use --to with --force".to_owned()
+        } else if has_target {
+            return Ok(());
+        } else if service.versions().count() > 1 {
             format!(
-                "rolled back by deployment {}",
-                short_id::deployment(&self.deployment.id)
-            ),
-        )?;
+                "has no earlier version that was stable; see 'regency service versions {id}', and name one with --to"
+            )
+        } else {
+            "has no earlier version; apply it again, or remove it".to_owned()
+        };
+        Err(Error::Conflict(format!("{id} {reason}")))
+    }
+
+    /// Returns one app to the target of its rollback, or deletes it if its deployment has created it.
+    fn take_back(&mut self, service: &Service, is_named: bool) -> Result<(), Error> {
+        if let Some(change) = &service.change {
+            if change.before.is_none() {
+                return self.undo_change(change);
+            }
+            if !service.rollout.is_gated() {
+                self.refuse_return_to_backup(change)?;
+            }
+        }
+        let Some(release) = service.rollback_release() else {
+            return Ok(());
+        };
+        let target = service.version(release.version);
+        let target = target.ok_or_else(|| Error::unknown("Version", release.version))?;
+        let in_force = service.published_version();
+        let downgrades_data = target.app.has_persistent_volumes()
+            && in_force.is_some_and(|it| !it.has_settings_of(target));
+        if downgrades_data && !is_named {
+            if self.deployment.spared.len() < SPARED_MAX {
+                self.deployment.spared.push(service.id.clone());
+            }
+            return Ok(());
+        }
+        match target.app.is_single_instance() {
+            true => self.return_to_version(&target.with_instances(release.instances.min(1))),
+            false => self.return_to_version(&target.with_instances(release.instances)),
+        }
+    }
+
+    fn undo_deployment(
+        &mut self,
+        deployment: &'a Deployment,
+        mut undo: impl FnMut(&mut Self, &AppChange) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        self.is_rollback = true;
+        let reason = format!(
+            "rolled back by deployment {}",
+            short_id::deployment(&self.deployment.id)
+        );
+        self.abandon_deployment(deployment, reason)?;
         for change in deployment.own_changes() {
-            self.undo_change(change)?;
+            undo(self, change)?;
         }
         for (id, before) in &deployment.groups {
             self.set_group(id, before.clone())?;
@@ -40,7 +139,7 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    fn undo_change(&mut self, change: &AppChange) -> Result<(), Error> {
+    fn refuse_return_to_backup(&self, change: &AppChange) -> Result<(), Error> {
         if change.undo_would_return_to_backup(self.catalog) {
             return Err(Error::Conflict(format!(
                 "undoing this deployment would return {} to the restored backup, which may be older than its data; \
@@ -48,6 +147,11 @@ impl<'a> Draft<'a> {
                 change.app
             )));
         }
+        Ok(())
+    }
+
+    fn undo_change(&mut self, change: &AppChange) -> Result<(), Error> {
+        self.refuse_return_to_backup(change)?;
         let Some(version) = change.before else {
             // The deployment created this app.
             return self.delete(&change.app);
@@ -102,12 +206,11 @@ impl<'a> Draft<'a> {
     /// The number of instances with which `earlier` serves while its upgrade is paused, as for a canary. If the app
     /// was scaled from 3 to 5 during the pause, a rollback keeps 5. `None` if there is no such upgrade.
     fn count_during_paused_upgrade_from(&self, earlier: &Definition) -> Option<u32> {
-        let newest = self.catalog.definition(&earlier.app.id)?;
-        // The fallback is the old version that keeps running during an upgrade.
-        let serving = newest.progress.fallback?;
-        // A gate is a step that the upgrade waits for: dependencies, `beforeDeploy`, or the promotion of a canary.
-        let is_paused = newest.progress.is_at_gate();
-        (is_paused && serving.version == earlier.version).then_some(serving.instances)
+        let service = self.catalog.service(&earlier.app.id)?;
+        let release = service
+            .definition_behind_gate()
+            .and(service.rollback_release())?;
+        (release.version == earlier.version).then_some(release.instances)
     }
 
     /// Ends a deployment unfinished. An automatic rollback records its own reason in place of `reason`.

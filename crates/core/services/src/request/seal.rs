@@ -2,7 +2,7 @@
 //! size limits) and turns them into document writes.
 //!
 //! The `Draft` holds the apps and groups that the request changes, where `None` is a deletion, and the new deployment
-//! that carries out those changes. Its `progress_writes` change rollouts in progress without making a new version: they
+//! that carries out those changes. Its `rollout_writes` change rollouts in progress without making a new version: they
 //! promote a canary, or halt an app that waits for a dependency.
 //!
 //! A running deployment locks its apps, and a request can affect it in two ways:
@@ -28,8 +28,6 @@ impl Draft<'_> {
         self.make_dependents_wait()?;
         // Sort the changes into steps, so that each app starts in a later step than its dependencies.
         self.deployment.changes = dependencies::changes(&self)?;
-        // Let each app wait only for its own dependencies, if all masters support that. Otherwise it waits for all apps
-        // of earlier steps. In a deployment of one step no app waits, so the setting is left off.
         self.deployment.apps_await_only_own_dependencies = self.deployment.n_steps() > 1
             && self.catalog.feature_level >= FEATURE_LEVEL_APPLICATIONS;
         self.take_locks()?;
@@ -49,7 +47,7 @@ impl Draft<'_> {
         let port_writes = self.bind_upstreams()?;
         let mut writes = self.writes();
         writes.extend(port_writes);
-        writes.extend(self.progress_writes.clone());
+        writes.extend(self.rollout_writes.clone());
         self.check_size(&writes)?;
         Ok(Plan {
             deployment: self.deployment,
@@ -69,7 +67,7 @@ impl Draft<'_> {
         let changes_nothing = self.apps.is_empty()
             && self.groups.is_empty()
             && self.abandoned_deployments.is_empty()
-            && self.progress_writes.is_empty()
+            && self.rollout_writes.is_empty()
             && self.deployment.kills.is_empty();
         if changes_nothing {
             return false;

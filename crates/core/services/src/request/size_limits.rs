@@ -138,10 +138,8 @@ impl Draft<'_> {
         // (`predecessors`). One such write is already deducted from `max` by `RESERVED_WRITES`, so it is not counted.
         let n_superseded = self.abandoned_deployments.len() + self.predecessors.len();
         let n_further_deployments = n_superseded.saturating_sub(1);
-        let n_writes = self.apps.len()
-            + self.groups.len()
-            + self.progress_writes.len()
-            + n_further_deployments;
+        let n_writes =
+            self.apps.len() + self.groups.len() + self.rollout_writes.len() + n_further_deployments;
         if n_writes <= max {
             return Ok(());
         }
@@ -167,14 +165,14 @@ impl Draft<'_> {
         Err(Error::invalid("/", message))
     }
 
-    /// Whether the new version of an app keeps a configuration whose rollout is unfinished: it still has a gate to
-    /// pass, such as a canary, or an older version to fall back to.
+    /// Whether the new version of an app keeps the configuration of its candidate.
     fn continues_rollout(&self, id: &PathId) -> bool {
         let Some(before) = self.catalog.definition(id) else {
             return false;
         };
         let keeps_config = |after: &Definition| after.config == before.config;
-        before.progress.has_gate_or_fallback() && self.apps[id].as_ref().is_some_and(keeps_config)
+        self.catalog.services[id].rollout.has_candidate()
+            && self.apps[id].as_ref().is_some_and(keeps_config)
     }
 
     fn limits(&self) -> DocumentLimits {

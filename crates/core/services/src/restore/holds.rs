@@ -15,7 +15,7 @@ use regency_state::DocumentWrite;
 
 use super::Contradiction;
 use crate::document::DocumentKey;
-use crate::{Catalog, Error, PathId, Service};
+use crate::{Catalog, Definition, Error, PathId, Service};
 
 /// The apps that are held because the agents contradict the backup. Holds for conflicting orphans are not included.
 #[must_use]
@@ -72,6 +72,16 @@ impl Service {
             let awaits_running_instance = !review.agent_boot_ids.is_empty();
             awaits_running_instance || review.contradiction.is_some() || review.is_superseded(self)
         })
+    }
+
+    /// Whether the configuration of a version is that of a restored backup, or was running when it was restored.
+    pub(crate) fn is_older_than_restore(&self, version: &Definition) -> bool {
+        self.review
+            .as_ref()
+            .is_some_and(|it| version.config <= it.version)
+            || version
+                .confirmed_after_restore
+                .is_some_and(|it| version.config < it)
     }
 
     /// Why the engine leaves the app as it is, and what ends that.

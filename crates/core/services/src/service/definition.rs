@@ -5,22 +5,24 @@
 //! which is identified by the first of those versions.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use regency_api::plan::VersionOutcome;
 use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::constraint::{Constraint, ConstraintError};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::{Value, json};
 
 use crate::Version;
 use crate::app::App;
 use crate::discovery::NameGrant;
-use crate::progress::Progress;
+use crate::rollout::Record;
 
 /// One version of an app.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Definition {
     /// The app as it was requested.
+    #[serde(serialize_with = "without_empty_fields")]
     pub app: App,
     /// The time of the change.
     pub version: Version,
@@ -53,9 +55,13 @@ pub struct Definition {
     /// in definitions that an earlier release wrote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) names: Option<NameGrant>,
-    /// The steps that its rollout has yet to pass, such as `beforeDeploy` or a canary.
-    #[serde(default, skip_serializing_if = "Progress::is_default")]
-    pub(crate) progress: Progress,
+    /// Its rollout; read it through `Service::rollout`.
+    #[serde(
+        rename = "progress",
+        default,
+        skip_serializing_if = "Record::is_default"
+    )]
+    pub(crate) record: Record,
     /// The principal that wrote it.
     #[serde(skip)]
     pub author: Option<String>,
@@ -76,10 +82,27 @@ pub struct Definition {
     pub(crate) abilities: OnceLock<BTreeSet<regency_wire::abilities::Ability>>,
 }
 
+/// Leaves out the lists and maps that are empty by default, which every release reads. That makes up for the record
+/// of the rollout, so that a request which fitted into one entry before still does.
+fn without_empty_fields<S: Serializer>(app: &App, serializer: S) -> Result<S::Ok, S::Error> {
+    static DEFAULT: LazyLock<Value> = LazyLock::new(|| json!(App::default()));
+    let is_empty = |it: &Value| *it == json!([]) || *it == json!({}) || *it == "";
+    let mut stored = json!(app);
+    if let Some(fields) = stored.as_object_mut() {
+        fields.retain(|name, value| !is_empty(value) || DEFAULT[name] != *value);
+    }
+    stored.serialize(serializer)
+}
+
 impl Definition {
     /// A hash of those fields of the app whose change restarts its instances.
     pub(crate) fn config_digest(&self) -> u64 {
         *self.digest.get_or_init(|| self.app.config_digest())
+    }
+
+    /// Whether its instances are like those of `other`, as they are after a restart.
+    pub(crate) fn has_settings_of(&self, other: &Self) -> bool {
+        self.config == other.config || self.config_digest() == other.config_digest()
     }
 
     /// Its constraints, compiled at the first use.

@@ -1,19 +1,16 @@
 //! The overall status of an app, and the reason why too few of its instances serve.
-//!
-//! An instance *serves* when it passes its checks and has run for its minimum uptime. A *gate* is a step that a new
-//! version passes while the old one serves: the wait for dependencies, the `beforeDeploy` command, or a canary.
 
 use regency_types::{TaskState, WallTime};
 
 use super::Service;
-use crate::Version;
+use crate::{Catalog, Version};
 
 /// The overall status of an app.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
     /// It was restored from a backup, but the agents run something else. It is left as it is until an operator decides.
     Held,
-    /// Its instances fail again and again, or its `beforeDeploy` has failed.
+    /// Its instances fail again and again, or its candidate cannot start.
     Failing,
     /// A deployment changes it.
     Deploying,
@@ -50,7 +47,7 @@ impl Service {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
         if self.hold_reason().is_some() {
             Status::Held
-        } else if self.has_failed_gate()
+        } else if self.failure_message().is_some()
             || (wanted > 0 && self.failures().is_some_and(|it| it.is_crash_loop(now)))
         {
             Status::Failing
@@ -68,10 +65,24 @@ impl Service {
         }
     }
 
+    /// Why its candidate starts nothing until it is applied again.
+    pub(crate) fn failure_message(&self) -> Option<String> {
+        if self.rollout.phase().has_failed() {
+            return self.gate_message();
+        }
+        self.would_stop_everywhere().then(|| {
+            "no agent in use matches its constraints, so its old instances stay; correct it, or roll it back".to_owned()
+        })
+    }
+
     /// Returns why too few instances are serving, if a hold, a gate or the existing instances are the cause.
     #[must_use]
     pub fn obstacle(&self) -> Option<String> {
-        if let Some(reason) = self.hold_reason().or_else(|| self.gate_message()) {
+        if let Some(reason) = self
+            .hold_reason()
+            .or_else(|| self.failure_message())
+            .or_else(|| self.gate_message())
+        {
             return Some(reason);
         }
         let definition = self.definition()?;
@@ -110,17 +121,27 @@ impl Service {
         Some(format!("its readiness check does not pass on {host}"))
     }
 
-    /// Whether it has the instances that it should have and no others, and its upgrade is over: it is at no gate, and
-    /// keeps no old version to fall back on.
+    /// Whether it has the instances that it should have and no others, and its rollout is over.
     pub(crate) fn has_converged(&self) -> bool {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
         self.instances.len() == wanted
             && self.counts().up_to_date == wanted
             && self.counts().on_draining_agents == 0
-            && self
-                .definition()
-                .is_none_or(|it| !it.progress.has_gate_or_fallback())
+            && self.is_rollout_at_rest()
             && (!self.is_on_every_agent() || self.covers_its_agents())
+    }
+
+    /// Whether its newest version serves with all instances, and no other is left. Unreachable ones hold nothing up.
+    pub(crate) fn has_wanted_instances(&self, catalog: &Catalog) -> bool {
+        let Some(newest) = self.definition() else {
+            return false;
+        };
+        if newest.app.every_agent {
+            return self.serves_where_it_fits(catalog, newest) && !self.would_stop_everywhere();
+        }
+        let counts = self.counts();
+        let wanted = newest.app.instances as usize;
+        counts.live_and_reachable <= wanted && counts.up_to_date == wanted
     }
 
     /// Whether all wanted instances run, and only the default minimum uptime may keep them from serving: the app sets
@@ -134,7 +155,7 @@ impl Service {
             let has_only_default_uptime = app.health_checks.is_empty()
                 && app.readiness_checks.is_empty()
                 && app.min_uptime_seconds().is_none();
-            !definition.progress.is_at_gate()
+            !self.rollout.is_at_gate()
                 && has_only_default_uptime
                 && running.count() >= app.instances as usize
         })

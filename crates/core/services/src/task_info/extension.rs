@@ -12,7 +12,7 @@ use crate::app::{App, Member};
 const CPUS_INDEX: usize = 0;
 const MEM_INDEX: usize = 1;
 
-/// The extension of an app's tasks; `None` if it has neither files nor members.
+/// The extension of an app's tasks; `None` if it has neither files, members nor `expand`.
 pub(super) fn extension(app: &App) -> Option<Box<TaskExtension>> {
     let to_protobuf = |member: &Member, is_sidecar, [cpus, mem]: [f64; 2]| task_extension::Member {
         name: member.name.clone(),
@@ -34,12 +34,15 @@ pub(super) fn extension(app: &App) -> Option<Box<TaskExtension>> {
         to_protobuf(sidecar, is_sidecar, sidecar.sidecar_amounts())
     });
     let members: Vec<_> = steps.chain(sidecars).collect();
-    (!members.is_empty() || !app.files.is_empty()).then(|| {
+    let expanded = app
+        .expand
+        .then(|| app.env.templates().map(|(name, _)| name.clone()).collect());
+    (!members.is_empty() || !app.files.is_empty() || app.expand).then(|| {
         Box::new(TaskExtension {
             members,
             cpus: Some(app.cpus),
             mem: Some(app.mem),
-            ..file_extension(&app.files)
+            ..file_extension(&app.files, expanded)
         })
     })
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::bodies::{AppDefinition, AppStatus, DeploymentId, ReadinessResult, VersionInfo};
 use super::condition::condition;
 use super::{LabelSelector, task};
-use crate::app::NON_MARATHON_FIELDS;
+use crate::app::fields::ADDED_FIELDS;
 use crate::{Catalog, Counts, Definition, Instance, PathId, Rights, Service};
 
 /// The optional parts of an app's JSON, beside its counts and deployments.
@@ -113,10 +113,8 @@ fn definition_body(definition: &Definition) -> AppDefinition<'_> {
 /// Removes the fields that Marathon lacks. With one of them, Marathon's Python client fails to list any app.
 fn without_added_fields(mut app: Value) -> Value {
     if let Some(fields) = app.as_object_mut() {
-        // Marathon lacks `autoscale` too. It is not in the list because, unlike the listed fields, it is not always
-        // kept by an update that omits it.
-        for field in NON_MARATHON_FIELDS.into_iter().chain(["autoscale"]) {
-            fields.remove(field);
+        for field in &ADDED_FIELDS {
+            fields.remove(field.name);
         }
     }
     app

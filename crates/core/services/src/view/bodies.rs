@@ -107,6 +107,21 @@ pub struct AppCondition<'a> {
     pub failures: Vec<TaskFailure<'a>>,
     /// Why instances that were launched do not serve.
     pub obstacle: Option<String>,
+    /// `steady`, `waiting`, `halted`, `migrating`, `failed`, `canary` or `replacing`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub phase: Option<Cow<'a, str>>,
+    /// The last version whose replacement was complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stable_version: Option<Version>,
+    /// The stable version before that one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_version: Option<Version>,
+    /// Why the newest version starts nothing until it is applied again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// Whether its canary is older than a restore, so that no timer promotes it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_promotion: bool,
     /// Set while the newest version waits before it replaces any instance; `obstacle` says what to do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gate: Option<RolloutGate>,
@@ -255,6 +270,10 @@ pub struct DeploymentStatus<'a> {
     /// After its end: `succeeded`, or why it did not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub result: Option<Cow<'a, str>>,
+    /// After its end: the apps whose version a later deployment replaced before it had served.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(with = "Vec<PathId>")]
+    pub replaced_apps: Vec<Cow<'a, str>>,
 }
 
 /// Changes that are made at the same time.

@@ -1,49 +1,52 @@
 //! The `condition` field of an app's JSON: status and failure details that Regency adds to Marathon's fields.
-//!
-//! A *gate* is a step that a new version passes before it replaces the old one: the wait for its dependencies, its
-//! `beforeDeploy` command, then its canary. It is *halted* if only a user can end the wait for dependencies.
 
 use regency_types::WallTime;
 
 use super::bodies::{AppCondition, RolloutGate};
 use super::task;
-use crate::progress::{BeforeDeployPhase, CanaryPhase, awaited_dependency};
+use crate::rollout::{Migration, Phase};
 use crate::{Catalog, Definition, Service, before_deploy};
 
 impl Service {
     /// The point at which its newest version waits, if any.
     #[must_use]
     pub fn gate(&self) -> Option<RolloutGate> {
-        let progress = &self.definition()?.progress;
-        if progress.halt_reason.is_some() {
-            return Some(RolloutGate::Halted);
-        }
-        // A failed `beforeDeploy` is shown even while the version also waits for its dependencies.
-        if progress.awaits_dependencies_since.is_some()
-            && progress.before_deploy_failure().is_none()
-        {
-            return Some(RolloutGate::Dependencies);
-        }
-        if let Some(phase) = &progress.before_deploy {
-            return Some(match phase {
-                BeforeDeployPhase::Due { .. } => RolloutGate::BeforeDeployDue,
-                BeforeDeployPhase::Started { .. } => RolloutGate::BeforeDeployRunning,
-                BeforeDeployPhase::Failed { .. } => RolloutGate::BeforeDeployFailed,
-            });
-        }
-        progress.canary.map(|phase| match phase {
-            CanaryPhase::Starting => RolloutGate::CanaryStarting,
-            CanaryPhase::Serving { .. } => RolloutGate::CanaryServing,
+        Some(match self.rollout.phase() {
+            Phase::Steady | Phase::Replacing | Phase::Deleting => return None,
+            Phase::Waiting(_) => RolloutGate::Dependencies,
+            Phase::Halted(_) => RolloutGate::Halted,
+            Phase::Migrating(Migration::Started {
+                awaits_room: false, ..
+            }) => RolloutGate::BeforeDeployRunning,
+            Phase::Migrating(_) => RolloutGate::BeforeDeployDue,
+            Phase::Failed { .. } => RolloutGate::BeforeDeployFailed,
+            Phase::Canary(canary) if canary.serving_since.is_some() => RolloutGate::CanaryServing,
+            Phase::Canary(_) => RolloutGate::CanaryStarting,
         })
+    }
+
+    /// The name of the phase of its rollout.
+    #[must_use]
+    pub fn phase_name(&self) -> &'static str {
+        match self.rollout.phase() {
+            Phase::Steady => "steady",
+            Phase::Waiting(_) => "waiting",
+            Phase::Halted(_) => "halted",
+            Phase::Migrating(_) => "migrating",
+            Phase::Failed { .. } => "failed",
+            Phase::Canary(_) => "canary",
+            Phase::Replacing => "replacing",
+            Phase::Deleting => "deleting",
+        }
     }
 
     /// The run of `beforeDeploy` that its newest version waits for, or that has failed.
     #[must_use]
     pub fn before_deploy_run(&self) -> Option<&str> {
-        match self.definition()?.progress.before_deploy.as_ref()? {
-            BeforeDeployPhase::Due { .. } => None,
-            BeforeDeployPhase::Started { run, .. } => Some(run),
-            BeforeDeployPhase::Failed { run, .. } => run.as_deref(),
+        match self.rollout.migration()? {
+            Migration::Due { .. } => None,
+            Migration::Started { run, .. } => Some(run),
+            Migration::Failed { run, .. } => run.as_deref(),
         }
     }
 }
@@ -58,11 +61,10 @@ pub(super) fn condition<'a>(
     let counts = service.counts();
     let failures = service.failures();
     let attempts = failures.iter().flat_map(|it| &it.attempts);
-    let awaited_app = if newest.progress.awaits_dependencies_since.is_some() {
-        awaited_dependency(catalog, &service.id)
-    } else {
-        None
-    };
+    let rollout = &service.rollout;
+    let awaited_app = rollout
+        .wait()
+        .and_then(|_| catalog.awaited_app(&service.id));
     AppCondition {
         status: service.status(now).name().into(),
         serving: counts.serving,
@@ -77,11 +79,14 @@ pub(super) fn condition<'a>(
         obstacle: service.obstacle(),
         gate: service.gate(),
         awaited_app: awaited_app.map(ToString::to_string),
-        before_deploy_job: newest
-            .progress
-            .before_deploy
-            .is_some()
-            .then(|| before_deploy::job_id(&service.id)),
+        before_deploy_job: rollout
+            .migration()
+            .map(|_| before_deploy::job_id(&service.id)),
+        phase: Some(service.phase_name().into()),
+        stable_version: rollout.stable.map(|it| it.version),
+        previous_version: rollout.previous,
+        failure: service.failure_message(),
+        needs_promotion: rollout.canary().is_some_and(|it| it.needs_order),
         before_deploy_run: service.before_deploy_run().map(Into::into),
         version_number: service.version_number(newest.version),
         rollback_version: service.rollback_version(),

@@ -42,6 +42,10 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
     };
     let end = deployment.end.as_ref();
     let result = end.map(|end| end.failure.as_deref().unwrap_or("succeeded"));
+    let replaced = deployment
+        .changes
+        .iter()
+        .filter(|it| it.is_replaced && end.is_some());
     json!(DeploymentStatus {
         id: deployment.id.as_str().into(),
         version: deployment.version,
@@ -53,7 +57,8 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
             .unwrap_or_default(),
         current_step: current.map_or(deployment.n_steps(), |step| step + 1),
         total_steps: deployment.n_steps(),
-        result: result.map(Into::into)
+        result: result.map(Into::into),
+        replaced_apps: replaced.map(|it| it.app.as_str().into()).collect(),
     })
 }
 
@@ -63,13 +68,12 @@ fn current_actions<'a>(
     deployment: &'a Deployment,
     step: usize,
 ) -> Vec<DeploymentAction<'a>> {
-    let waiting = deployment.waiting_apps(catalog);
-    // Steps order the apps by their dependencies. If each app waits only for its own dependencies, and not for the whole
-    // step before it, an app of a later step may be under way already.
+    // An app waits only for its own dependencies, so one of a later step may be under way already.
     let has_started_early = |change: &AppChange| {
-        deployment.apps_await_only_own_dependencies
-            && !waiting.contains_key(&change.app)
-            && !change.is_done(catalog)
+        let is_blocked = catalog
+            .service(&change.app)
+            .is_some_and(|it| it.awaits_dependencies(catalog));
+        !is_blocked && !change.is_done(catalog)
     };
     let is_current = |change: &&AppChange| {
         change.step == step || (change.step > step && has_started_early(change))

@@ -1,8 +1,5 @@
 //! The preview of a request: for each app, the fields that would change, the instances that would start and stop, and
 //! the obstacle that would keep new instances from starting.
-//!
-//! A *gate* is a step that a new version passes while the old one serves: the wait for dependencies, the `beforeDeploy`
-//! command, or a canary.
 
 mod planned_rollout;
 mod version_list;
@@ -10,16 +7,15 @@ mod version_list;
 use std::collections::BTreeSet;
 
 use regency_api::plan::ChangePlan;
-use regency_planner::{ActiveRun, Cluster, LeaderKnowledge, Owner, Rival, Trial};
+use regency_planner::{ActiveRun, Cluster, LeaderKnowledge, Owner, Preemptor, Rival, Trial};
 use regency_workload::Denial;
 use regency_workload::pattern::PatternBudget;
 use regency_workload::preview::{FieldBudget, author_change};
 
 use self::planned_rollout::PlannedRollout;
 pub use self::version_list::versions;
-use crate::progress::BeforeDeployPhase;
 use crate::volume::WipedInstances;
-use crate::{AcceptedRoles, Catalog, Definition, Deployment, Rights, RunAs, Service};
+use crate::{AcceptedRoles, Catalog, Deployment, Rights, RunAs, Service};
 
 /// The field path for the error message of `PatternBudget::charge`. A preview discards that message.
 const UNUSED_FIELD_PATH: &str = "";
@@ -72,7 +68,11 @@ pub fn changes(
         };
         plan.obstacle = if try_charge_patterns(&mut pattern_budget, service) {
             let n_adopted_sets = plan.volumes.adopted.len();
-            rollout.obstacle(&mut trial, n_adopted_sets, &may_see, check_launch)
+            let (obstacle, n_preempted) = trial.preempting(Preemptor::App, |trial| {
+                rollout.obstacle(trial, n_adopted_sets, &may_see, check_launch)
+            });
+            plan.preempts = n_preempted;
+            obstacle
         } else {
             (plan.starts > 0).then(|| "not tried, because the request is too large".to_owned())
         };
@@ -129,7 +129,7 @@ fn definition_change(
         action: action.to_owned(),
         version: Some(before.version_number(&service.id)),
         fields,
-        gates: new.map(|it| gates(it)).unwrap_or_default(),
+        gates: service.gates_ahead(),
         warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
         ..ChangePlan::default()
     }
@@ -169,41 +169,4 @@ fn wipe_plans(
         })
     });
     plans.collect()
-}
-
-/// A phrase for each gate that a version has yet to pass, in their order.
-fn gates(definition: &Definition) -> Vec<String> {
-    let progress = &definition.progress;
-    let before_deploy = progress.before_deploy.as_ref().map(|phase| match phase {
-        BeforeDeployPhase::Due { .. } => "runs beforeDeploy first",
-        BeforeDeployPhase::Started { .. } => "waits for the run of beforeDeploy that has started",
-        BeforeDeployPhase::Failed { .. } => {
-            "starts nothing new, because its beforeDeploy has not succeeded"
-        }
-    });
-    let is_canary_pending = progress.canary.is_some();
-    let pending_canary = definition.app.canary.filter(|_| is_canary_pending);
-    let canary = pending_canary.map(|canary| {
-        let end = canary
-            .promote_after_seconds
-            .map_or("until it is promoted".to_owned(), |seconds| {
-                format!("for {seconds} s")
-            });
-        format!(
-            "pauses at {} canary instance(s) {end}",
-            definition.app.n_canaries()
-        )
-    });
-    // `awaits_dependencies_since` is set only while the version waits for its dependencies. A halt reason means that
-    // this wait cannot end by itself.
-    let wait = progress
-        .awaits_dependencies_since
-        .map(|_| match &progress.halt_reason {
-            Some(cause) => format!("starts nothing new, because {cause}"),
-            None => "waits for the gates of its dependencies".to_owned(),
-        });
-    [wait, before_deploy.map(str::to_owned), canary]
-        .into_iter()
-        .flatten()
-        .collect()
 }

@@ -60,10 +60,11 @@ fn only_a_late_upgrade_is_rolled_back_and_to_the_version_that_serves() {
             .map(|it| it.request)
             .next()
     };
-    for later_change in [
-        None,
-        Some(json!({"cmd": "hangs too"})),
-        Some(json!({"instances": 2})),
+    // Scaling sets the count of the stable version too.
+    for (later_change, count) in [
+        (None, 1),
+        (Some(json!({"cmd": "hangs too"})), 1),
+        (Some(json!({"instances": 2})), 2),
     ] {
         let mut scene = Fixture::new(&["a"]);
         scene.put(
@@ -85,7 +86,11 @@ fn only_a_late_upgrade_is_rolled_back_and_to_the_version_that_serves() {
         scene.pass(60_000);
         assert_eq!(due(&scene), None);
         scene.settle();
-        assert_eq!((scene.tasks("web"), scene.is_deploying()), (good, false));
+        assert!(scene.tasks("web").contains(&good[0]) && !scene.is_deploying());
+        assert_eq!(
+            super::rollouts::commands(&scene, "web"),
+            vec!["serve"; count]
+        );
     }
 }
 

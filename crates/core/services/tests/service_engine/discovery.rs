@@ -398,7 +398,8 @@ fn a_lower_delay_also_holds_for_an_instance_that_is_withdrawn_already() {
 
 #[test]
 fn an_address_variable_that_nothing_expands_is_warned_of() {
-    for (body, n_warnings) in [
+    let member = json!([{"name": "proxy", "args": ["proxy", "${PORT0}"]}]);
+    for (body, n_places) in [
         (
             json!({"args": ["echo", "${PORT_HTTP}"], "env": {"A": "${HOST}"}}),
             2,
@@ -407,6 +408,11 @@ fn an_address_variable_that_nothing_expands_is_warned_of() {
             json!({"args": ["echo", "${A}:${DB_PORT}"], "upstreams": {"DB": "/db:pg"}}),
             1,
         ),
+        (
+            json!({"cmd": "web", "sidecars": member, "files": [{"path": "${HOST}.conf", "text": ""}]}),
+            2,
+        ),
+        (json!({"cmd": "web", "sidecars": member, "expand": true}), 0),
         (json!({"args": ["echo", "${PORTAL} ${DB_PORT} ${PORT"]}), 0),
         (json!({"args": ["sh", "-c", "echo ${PORT0}"]}), 0),
         (json!({"args": ["sh", "-ec", "echo ${PORT0}"]}), 0),
@@ -415,11 +421,8 @@ fn an_address_variable_that_nothing_expands_is_warned_of() {
         let mut cluster = with_discovery();
         cluster.put("web", body.clone());
         let text = warnings(&cluster, "web");
-        assert_eq!(
-            text.matches("is not expanded").count(),
-            n_warnings,
-            "{body}"
-        );
+        assert_eq!(text.matches("} in ").count(), n_places, "{body}");
+        assert_eq!(text.contains("not expanded"), n_places > 0, "{body}");
     }
 }
 

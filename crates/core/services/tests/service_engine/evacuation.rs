@@ -1,6 +1,7 @@
 //! Scripted tests of gentle drains and of maintenance windows.
 
 use regency_leader_core::maintenance::{drained_commands, evacuation_commands};
+use regency_state::StartMaintenance;
 use regency_state::model::{Evacuation, MachineId, MaintenanceWindow, Unavailability};
 
 use super::*;
@@ -16,7 +17,7 @@ fn crowded(fields: Value) -> (Fixture, AgentId) {
     (cluster, agent)
 }
 
-fn evacuate(cluster: &mut Fixture, agent: &AgentId, evacuation: Option<Evacuation>) {
+pub(super) fn evacuate(cluster: &mut Fixture, agent: &AgentId, evacuation: Option<Evacuation>) {
     cluster.commit(Command::SetEvacuation(SetEvacuation {
         agent: agent.clone(),
         evacuation,
@@ -42,11 +43,11 @@ fn instances_move_one_by_one_and_each_only_after_its_replacement_serves() {
             (n_on(&cluster, &agent), cluster.tasks("web").len()),
             (n_left, 4)
         );
-        assert_eq!(drained_commands(&cluster.state), []);
+        assert_eq!(drained_commands(&cluster.state, cluster.state.now()), []);
         cluster.report(&cluster.tasks("web")[3], TaskState::Running, Some(true));
     }
     cluster.settle();
-    drained_commands(&cluster.state)
+    drained_commands(&cluster.state, cluster.state.now())
         .into_iter()
         .for_each(|it| cluster.commit(it));
     assert!(cluster.state.is_gone(&agent));
@@ -186,4 +187,40 @@ fn a_replacement_stops_the_moving_instance_of_its_own_rack() {
 fn an_instance_that_stops_first_does_not_move_into_the_rack_of_another() {
     assert_eq!(drain_two_racks("a2", 0)[1], 1);
     assert_eq!(drain_two_racks("b2", 0)[0], 1);
+}
+
+#[test]
+fn after_the_start_of_maintenance_a_successor_waits_for_the_reported_end() {
+    let (mut cluster, agent) = crowded(json!({"labels": {"MARATHON_SINGLE_INSTANCE_APP": "true"}}));
+    let old = cluster.tasks("web").remove(0);
+    let machines = vec![MachineId {
+        hostname: Some("a".to_owned()),
+        ip: None,
+    }];
+    let window = MaintenanceWindow {
+        machines: machines.clone(),
+        unavailability: Unavailability {
+            start_ns: i64::MAX,
+            duration_ns: None,
+        },
+    };
+    cluster.commit(Command::UpdateMaintenance(UpdateMaintenance {
+        windows: vec![window],
+    }));
+    cluster.commit(Command::StartMaintenance(StartMaintenance { machines }));
+    let take_down = |cluster: &Fixture| drained_commands(&cluster.state, cluster.now);
+    cluster.pass(3_600_000);
+    assert_eq!(
+        (cluster.state.tasks().count(), take_down(&cluster)),
+        (1, vec![])
+    );
+
+    cluster.report(&old, TaskState::Killed, None);
+    take_down(&cluster)
+        .into_iter()
+        .for_each(|it| cluster.commit(it));
+    assert!(!cluster.state.agent(&agent).unwrap().is_registered());
+    cluster.attached.remove(&agent);
+    cluster.pass(5_000);
+    assert_eq!((cluster.tasks("web").len(), n_on(&cluster, &agent)), (1, 0));
 }

@@ -10,6 +10,7 @@ mod evacuation;
 mod every_agent;
 mod members;
 mod partitions;
+mod phases;
 mod placement;
 mod requests;
 mod restores;

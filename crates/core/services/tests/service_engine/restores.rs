@@ -39,7 +39,17 @@ fn reporting(
     let backup = cluster.state.clone();
     cluster.put("web", current.clone());
     cluster.settle();
-    let running = task_ids(&cluster);
+    restore_backup(&mut cluster, backup, before_reports);
+    cluster
+}
+
+/// Restores a backup, and lets the attached agents report what they run.
+pub(super) fn restore_backup(
+    cluster: &mut Fixture,
+    backup: State,
+    before_reports: impl FnOnce(&mut Fixture),
+) {
+    let running = task_ids(cluster);
     let former = std::mem::replace(&mut cluster.state, backup);
     cluster.catalog = Catalog::default();
     cluster.engine = Engine::new(1);
@@ -58,7 +68,7 @@ fn reporting(
         cluster.commit(command);
     }
     cluster.pass(60_000);
-    before_reports(&mut cluster);
+    before_reports(cluster);
     let attached = cluster.attached.clone();
     for agent in former.agents().filter(|it| attached.contains(&it.id)) {
         let tasks = former.tasks().filter(|it| it.agent == agent.id);
@@ -71,11 +81,10 @@ fn reporting(
         }));
         cluster.run();
     }
-    assert_eq!(task_ids(&cluster), running);
-    cluster
+    assert_eq!(task_ids(cluster), running);
 }
 
-fn end_wait(cluster: &mut Fixture) {
+pub(super) fn end_wait(cluster: &mut Fixture) {
     while let Some(command) = restore::next_step(&cluster.state, cluster.now) {
         cluster.commit(command);
         cluster.pass(5_000);

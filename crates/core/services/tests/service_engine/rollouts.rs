@@ -10,7 +10,7 @@ use regency_workload::Denial;
 use super::*;
 
 /// The commands of the tasks of an app, sorted.
-fn commands(cluster: &Fixture, name: &str) -> Vec<String> {
+pub(super) fn commands(cluster: &Fixture, name: &str) -> Vec<String> {
     let infos = cluster
         .tasks(name)
         .into_iter()
@@ -150,12 +150,9 @@ fn the_job_of_before_deploy_has_the_identity_files_and_image_of_its_app_and_star
     step_before_deploy(&mut cluster);
     cluster.put("web", json!({"instances": 3}));
     let jobs = step_before_deploy(&mut cluster);
-    assert_eq!(
-        gate(&cluster),
-        Some(RolloutGate::BeforeDeployRunning),
-        "{:?}",
-        cluster.reason()
-    );
+    // No agent is in its rack.
+    assert_eq!(gate(&cluster), Some(RolloutGate::BeforeDeployDue));
+    assert!(cluster.reason().to_string().contains("waits for room"));
     assert_eq!(jobs.counts().unfinished, [1, 0, 0, 0]);
     let job = json!(jobs.visible_jobs(&Unrestricted).next().unwrap().job);
     for (field, value) in [

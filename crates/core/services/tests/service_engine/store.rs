@@ -70,9 +70,9 @@ fn versions_are_taken_from_the_apps_that_keep_most() {
 }
 
 #[test]
-fn a_full_store_keeps_the_last_good_version() {
+fn a_full_store_keeps_the_stable_version_and_the_previous_one() {
     let mut cluster = Fixture::new(&["a"]);
-    for cmd in ["old", "good"] {
+    for cmd in ["spare", "previous", "stable"] {
         cluster.put("web", app(json!({"cmd": cmd})));
         cluster.settle();
     }
@@ -83,5 +83,7 @@ fn a_full_store_keeps_the_last_good_version() {
         .unwrap();
     fill_store(&mut cluster, 0..210);
     cluster.settle();
-    assert_eq!(version_counts(&cluster), [2]);
+    let versions = cluster.catalog.service(&id("web")).unwrap().versions();
+    let commands = Vec::from_iter(versions.map(|it| it.app.cmd.clone().unwrap()));
+    assert_eq!(commands, ["stable", "stable", "previous"]);
 }

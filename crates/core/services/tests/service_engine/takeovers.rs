@@ -133,8 +133,14 @@ fn an_upgrade_that_was_taken_over_is_still_rolled_back_automatically() {
     cluster.pass(60_000);
     let due = auto_rollback::due(&cluster.catalog, cluster.now, WallTime(cluster.now.0));
     assert_eq!(
-        Vec::from_iter(due.map(|it| it.request)),
-        [Request::RollBack(scaling.id)]
+        Vec::from_iter(due.map(|it| (it.failed.id.clone(), it.request))),
+        [(
+            scaling.id,
+            Request::RollBackApp(
+                id("web"),
+                regency_services::request::RollbackScope::Deployment
+            )
+        )]
     );
 }
 

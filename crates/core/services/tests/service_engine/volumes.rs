@@ -257,3 +257,32 @@ fn a_plan_tries_an_upgrade_on_the_agent_of_the_volume() {
         cluster.settle();
     }
 }
+
+#[test]
+fn an_automatic_rollback_spares_the_database_of_its_commit_and_names_it() {
+    let mut cluster = Fixture::new(&["a"]);
+    let commit = |cmd: &str, cpus: u32| {
+        let labels = json!({"REGENCY_ROLLBACK_AFTER_SECONDS": "60"});
+        let web = app(json!({"id": "web", "cmd": cmd, "cpus": cpus, "labels": labels}));
+        Request::UpdateApps(
+            json!([database(json!({"id": "db", "cmd": cmd})), web]),
+            UpdateMode::Replace,
+        )
+    };
+    for request in [commit("old", 1), commit("new", 1_000)] {
+        cluster.submit(&request, false).unwrap();
+        cluster.settle();
+    }
+    cluster.pass(60_000);
+    let wall = WallTime(cluster.now.0);
+    let due = regency_services::auto_rollback::due(&cluster.catalog, cluster.now, wall).next();
+    let context = regency_scripted::service_engine::context(cluster.now, wall);
+    let writes = due.unwrap().plan(&cluster.catalog, context).unwrap().writes;
+    cluster.commit(Command::WriteDocuments(WriteDocuments { writes }));
+    cluster.settle();
+    let commands = ["db", "web"].map(|it| super::rollouts::commands(&cluster, it).concat());
+    assert_eq!(commands, ["new", "old"]);
+    let (_, web) = cluster.catalog.app(&id("web"), &Unrestricted).unwrap();
+    let reason = web.rollback_reason.as_deref().unwrap();
+    assert!(reason.ends_with("because of volumes: /db"), "{reason}");
+}

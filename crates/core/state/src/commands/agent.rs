@@ -165,9 +165,11 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    if let Some(refusal) = refusal_if_machine_down(state, &command.spec) {
-        return refusal.into();
-    }
+    // One that is going down may return to report the ends of its tasks.
+    let is_going_down = match refusal_if_machine_down(state, &command.spec) {
+        Some(refusal) if !agent.is_going_down => return refusal.into(),
+        refusal => refusal.is_some(),
+    };
     // The agent keeps its checkpointed resources, whatever its new description says.
     let total = match command.spec.total.with_checkpointed(&agent.checkpointed) {
         Ok(total) => total,
@@ -203,6 +205,7 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> ApplyR
         }
         agent.spec = command.spec.clone();
         agent.total = total;
+        agent.is_going_down = is_going_down;
         agent.boot = command.boot;
         agent.suspect_since = None;
         agent.reregistered = Some(wall);

@@ -23,6 +23,7 @@ use crate::command::{
     SetEvacuation,
 };
 use crate::commands::agent::{remove_agent_and_tasks, rescind_offers_on_agent};
+use crate::commands::maintenance::take_down;
 use crate::commands::task::queue_kill;
 use crate::effect::Effect;
 use crate::model::{
@@ -131,16 +132,22 @@ pub(crate) fn drain_adopted_tasks(state: &mut State, id: &AgentId, effects: &mut
 }
 
 /// Records that a draining agent is empty, and marks it gone if the drain or its evacuation requested that.
+/// An agent that is going down is down afterwards.
 pub(crate) fn mark_drained(state: &mut State, command: &AgentDrained) -> ApplyResult {
     let agent = match agent_unless_down(state, &command.agent) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
+    let mut effects = Vec::new();
+    // The leader decides whether its tasks have certainly ended.
+    if agent.is_going_down {
+        take_down(state, &command.agent, &mut effects);
+        return ApplyResult::done(effects);
+    }
     let is_known_empty = agent.is_registered() && state.is_empty_of_work(&agent);
     if !is_known_empty {
         return Refusal::AgentNotEmpty(command.agent.clone()).into();
     }
-    let mut effects = Vec::new();
     let is_evacuated_for_removal = matches!(
         agent.evacuation,
         Some(Evacuation::Decommission | Evacuation::ScaleIn)

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use imbl::{OrdMap, Vector};
-use regency_types::{AgentId, TaskState};
+use regency_types::{AgentId, TaskKey, TaskState};
 
 use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{StartMaintenance, StopMaintenance, UpdateMaintenance};
 use crate::commands::agent::{mark_task_lost_as, rescind_offers_on_agent, withdraw_launches};
 use crate::commands::executor;
+use crate::commands::task::queue_kill;
 use crate::effect::Effect;
+use crate::level::FEATURE_LEVEL_ROLLOUTS;
 use crate::model::{
-    AgentCommand, AgentPhase, MachineId, MaintenanceWindow, StatusReason, Unavailability,
+    Agent, AgentCommand, AgentPhase, MachineId, MaintenanceWindow, StatusReason, Unavailability,
 };
 use crate::outcome::Refusal;
 use crate::state::State;
@@ -129,7 +131,7 @@ fn replace_schedule(
     effects.push(Effect::WakeAllocator);
 }
 
-/// Takes scheduled machines down, all or none. The tasks of their agents are reported as lost. The
+/// Takes scheduled machines down, all or none. The tasks of outside frameworks are reported as lost. The
 /// agents may reregister when the machines are up again.
 pub(crate) fn start(state: &mut State, command: &StartMaintenance) -> ApplyResult {
     if let Err(error) = check_machines_in_mode(state, &command.machines, MachineMode::Draining) {
@@ -143,7 +145,7 @@ pub(crate) fn start(state: &mut State, command: &StartMaintenance) -> ApplyResul
     let agents: Vec<AgentId> = state
         .agents
         .values()
-        .filter(|agent| agent.is_registered())
+        .filter(|agent| agent.is_registered() && !agent.is_going_down)
         .filter(|agent| {
             let machine = state.scheduled_machine_of(&agent.spec);
             machine.is_some_and(|(_, machine)| machine.down)
@@ -152,9 +154,37 @@ pub(crate) fn start(state: &mut State, command: &StartMaintenance) -> ApplyResul
         .collect();
     let mut effects = Vec::new();
     for id in agents {
-        take_down(state, &id, &mut effects);
+        let mut tasks = state.agents[&id]
+            .tasks
+            .iter()
+            .filter_map(|key| state.tasks.get(key));
+        let has_built_in_work = tasks.any(|it| !it.is_terminal() && it.key.framework.is_builtin());
+        if has_built_in_work && state.feature_level() >= FEATURE_LEVEL_ROLLOUTS {
+            begin_going_down(state, &id, &mut effects);
+        } else {
+            take_down(state, &id, &mut effects);
+        }
     }
     ApplyResult::done(effects)
+}
+
+/// Kills the instances and attempts of an agent, which stays attached to report their ends. Their successors would
+/// otherwise run beside them for their grace. The leader takes it down with [`crate::Command::AgentDrained`].
+fn begin_going_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
+    state.update_agent(id, |agent| agent.is_going_down = true);
+    lose_work(state, id, |key| !key.framework.is_builtin(), effects);
+    for key in &state.agents[id].tasks.clone() {
+        if let Some(task) = state.tasks.get(key).filter(|it| !it.is_terminal()).cloned() {
+            let order = AgentCommand::DrainTask {
+                task: key.clone(),
+                generation: task.generation,
+                max_grace: None,
+                report_as_gone: false,
+            };
+            queue_kill(state, &task, order, None);
+        }
+    }
+    effects.push(Effect::SyncAgent { agent: id.clone() });
 }
 
 /// The mode of a scheduled machine, as Mesos names it.
@@ -195,18 +225,33 @@ fn check_machines_in_mode(
 }
 
 /// Marks an agent as down: its offers are rescinded, its tasks are lost, and it is detached.
-fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
-    rescind_offers_on_agent(state, id, effects);
+pub(crate) fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
     let since = state.now;
-    state.update_agent(id, |agent| agent.phase = AgentPhase::Down { since });
+    state.update_agent(id, |agent| {
+        agent.phase = AgentPhase::Down { since };
+        agent.suspect_since = None;
+        agent.is_going_down = false;
+    });
+    lose_work(state, id, |_| true, effects);
+    effects.push(Effect::SendFailure { agent: id.clone() });
+    effects.push(Effect::DetachAgent { agent: id.clone() });
+}
+
+/// Rescinds the offers of an agent, removes its executors, and reports the selected tasks as lost.
+fn lose_work(
+    state: &mut State,
+    id: &AgentId,
+    is_selected: impl Fn(&TaskKey) -> bool,
+    effects: &mut Vec<Effect>,
+) {
+    rescind_offers_on_agent(state, id, effects);
     let Some(agent) = state.agent_mut(id) else {
         return;
     };
-    agent.suspect_since = None;
-    withdraw_launches(agent, |_| true);
+    withdraw_launches(agent, &is_selected);
     let tasks = agent.tasks.clone();
     let executors = agent.executors.clone();
-    for key in &tasks {
+    for key in tasks.iter().filter(|it| is_selected(it)) {
         let Some(task) = state.tasks.get(key) else {
             continue;
         };
@@ -233,8 +278,6 @@ fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
     for (key, record) in &executors {
         executor::remove_for_maintenance(state, id, key, record.instance, effects);
     }
-    effects.push(Effect::SendFailure { agent: id.clone() });
-    effects.push(Effect::DetachAgent { agent: id.clone() });
 }
 
 /// Machines that were down leave the schedule: agents may register there again.
@@ -257,6 +300,18 @@ pub(crate) fn stop(state: &mut State, command: &StopMaintenance) -> ApplyResult 
         .collect();
     let mut effects = Vec::new();
     replace_schedule(state, windows, &command.machines, &mut effects);
+    let is_up = |agent: &Agent| {
+        state
+            .scheduled_machine_of(&agent.spec)
+            .is_none_or(|(_, it)| !it.down)
+    };
+    let spared = state
+        .agents
+        .values()
+        .filter(|it| it.is_going_down && is_up(it));
+    for id in spared.map(|it| it.id.clone()).collect::<Vec<_>>() {
+        state.update_agent(&id, |agent| agent.is_going_down = false);
+    }
     ApplyResult::done(effects)
 }
 

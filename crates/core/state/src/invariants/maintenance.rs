@@ -96,7 +96,11 @@ impl State {
             let machine = self.scheduled_machine_of(&agent.spec);
             let is_machine_up = machine.is_none_or(|(_, machine)| !machine.down);
             check(
-                !agent.is_registered() || is_machine_up,
+                if is_machine_up {
+                    !agent.is_going_down
+                } else {
+                    !agent.is_registered() || agent.is_going_down
+                },
                 "I14 no agent counts on a machine that is down",
                 subject,
             )?;

@@ -98,6 +98,8 @@ pub struct Agent {
     pub awaits_inventory: bool,
     /// Whether an operator took it out of use: nothing is offered on it.
     pub deactivated: bool,
+    /// Whether its machine is down, and tasks of the built-in frameworks have yet to end. Nothing is offered on it.
+    pub is_going_down: bool,
     /// Set while it is draining or drained. Such an agent is also deactivated.
     pub drain: Option<Drain>,
     /// Set while it is evacuated, and after that until it is put to use again. Never together with `drain`.
@@ -158,6 +160,7 @@ impl Agent {
             suspect_since: None,
             awaits_inventory: false,
             deactivated: false,
+            is_going_down: false,
             drain: None,
             evacuation: None,
             inverse_offer_answers: OrdMap::new(),
@@ -179,7 +182,7 @@ impl Agent {
     /// Whether offers may be made on it as far as the replicated state knows.
     #[must_use]
     pub fn is_active(&self) -> bool {
-        self.is_registered() && !self.deactivated
+        self.is_registered() && !self.deactivated && !self.is_going_down
     }
 
     /// Whether its `drain` is in progress. An evacuation does not count.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use regency_wire::abilities::has_image;
 use regency_wire::config_files::{self, FILES_MAX, SANDBOX_VARIABLE, paths_overlap};
+use regency_wire::expansion;
 use regency_wire::members::SHARED_VARIABLE;
 use regency_wire::v1::{TaskExtension, TaskInfo, task_extension};
 use schemars::JsonSchema;
@@ -37,9 +38,9 @@ pub struct ConfigFile {
     pub executable: bool,
 }
 
-/// The part of a task that carries these files.
+/// The part of a task that carries these files. With `expanded`, the task asks for expansion, also of those variables.
 #[must_use]
-pub fn file_extension(files: &[ConfigFile]) -> TaskExtension {
+pub fn file_extension(files: &[ConfigFile], expanded: Option<Vec<String>>) -> TaskExtension {
     let files = files.iter().map(|file| task_extension::File {
         path: file.path.clone(),
         text: file.text.clone(),
@@ -48,6 +49,7 @@ pub fn file_extension(files: &[ConfigFile]) -> TaskExtension {
     });
     TaskExtension {
         files: files.collect(),
+        expansion: expanded.map(|variables| task_extension::Expansion { variables }),
         ..TaskExtension::default()
     }
 }
@@ -66,7 +68,7 @@ pub struct FileRules<'a> {
 }
 
 impl FileRules<'_> {
-    /// Checks the files, which are the field `/files`.
+    /// Checks the files, which are the field `/files`, and the expansion of the other fields.
     ///
     /// # Errors
     /// All that is wrong with them.
@@ -79,15 +81,32 @@ impl FileRules<'_> {
             ));
         }
         let mut violations = Violations::default();
-        self.validate_paths(&mut violations);
+        let mut expanded = self.sample.clone();
+        // The sample lacks some values, and the agent checks the paths again with the real ones.
+        let known: BTreeSet<_> = self
+            .defined_variables()
+            .filter(|it| !matches!(&**it, "HOST" | "MESOS_TASK_ID"))
+            .collect();
+        let missing = self
+            .defined_variables()
+            .chain(self.added_variables())
+            .filter(|it| !known.contains(it));
+        let given = missing.map(|name| match &*name {
+            SANDBOX_VARIABLE | SHARED_VARIABLE => (name, config_files::IMAGE_SANDBOX.to_owned()),
+            _ => (name, "0".to_owned()),
+        });
+        match expansion::expand(&mut expanded, &given.collect()) {
+            Ok(()) => self.validate_paths(&expanded, &mut violations),
+            Err(error) => violations.add(error.field, error.reason),
+        }
         self.validate_texts(&mut violations);
         violations.into_result()
     }
 
-    fn validate_paths(&self, violations: &mut Violations) {
+    fn validate_paths(&self, expanded: &TaskInfo, violations: &mut Violations) {
         let has_image = self.sample.container.as_ref().is_some_and(has_image);
         let mut paths: Vec<PathBuf> = Vec::new();
-        for (index, file) in self.sample.config_files().iter().enumerate() {
+        for (index, file) in expanded.config_files().iter().enumerate() {
             let mut add = |why: String| {
                 violations.add(
                     format!("/files({index})/path"),
@@ -138,7 +157,10 @@ impl FileRules<'_> {
 
     /// The variables of a text that the task lacks, each with the number of the first line that uses it.
     fn unknown_variables<'t>(&self, text: &'t str) -> Vec<(&'t str, usize)> {
-        let known = self.variable_names();
+        let known: BTreeSet<_> = self
+            .defined_variables()
+            .chain(self.added_variables())
+            .collect();
         let mut seen = BTreeSet::new();
         let mut unknown = Vec::new();
         for (line, number) in text.lines().zip(1..) {
@@ -151,16 +173,20 @@ impl FileRules<'_> {
         unknown
     }
 
-    fn variable_names(&self) -> BTreeSet<String> {
+    fn defined_variables(&self) -> impl Iterator<Item = String> {
         let environment = self.sample.command.iter().flat_map(|it| &it.environment);
         environment
             .flat_map(|it| &it.variables)
-            .map(|it| it.name.as_str())
-            .chain([SANDBOX_VARIABLE, SHARED_VARIABLE])
+            .map(|it| it.name.clone())
+    }
+
+    /// The variables that a launch or the agent adds to those of the sample.
+    fn added_variables(&self) -> impl Iterator<Item = String> {
+        [SANDBOX_VARIABLE, SHARED_VARIABLE]
+            .into_iter()
             .chain(self.variables.iter().copied())
             .map(str::to_owned)
             .chain(self.upstreams.variables())
-            .collect()
     }
 }
 

@@ -10,6 +10,7 @@ mod upstreams;
 use std::collections::BTreeMap;
 
 use prost::Message as _;
+use regency_types::DurationMs;
 use regency_wire::v1::{self, TaskInfo};
 use regency_wire::validate;
 
@@ -25,6 +26,9 @@ use crate::Error;
 
 /// Most bytes of one task, so that a log entry has room for it and for others.
 pub const TASK_BYTES_MAX: usize = 256 * 1024;
+
+/// The grace that an agent gives a task without a kill policy, unless its operator chose another.
+const GRACE_MS_DEFAULT: u64 = 3000;
 
 /// Labels or environment variables.
 pub type Labels = BTreeMap<String, String>;
@@ -55,6 +59,20 @@ pub fn kill_policy(seconds: u32) -> v1::KillPolicy {
     v1::KillPolicy {
         grace_period: Some(duration(seconds)),
     }
+}
+
+/// The longest time that the processes of a task take to end once its agent has the order: its command has the grace,
+/// and then each sidecar in turn. `info` is the encoded `TaskInfo`. `None` if it cannot be read.
+#[must_use]
+pub fn longest_stop(info: &[u8]) -> Option<DurationMs> {
+    let task = TaskInfo::decode(info).ok()?;
+    let grace = task.kill_policy.and_then(|it| it.grace_period);
+    let grace_ms = grace.map_or(GRACE_MS_DEFAULT, |it| {
+        it.nanoseconds.unsigned_abs() / 1_000_000
+    });
+    let members = task.regency.iter().flat_map(|it| &it.members);
+    let n_sidecars = members.filter(|it| it.sidecar()).count() as u64;
+    Some(DurationMs(grace_ms.saturating_mul(1 + n_sidecars)))
 }
 
 /// Checks the command and the size of a sample task, so that a definition is refused now and not at each launch.

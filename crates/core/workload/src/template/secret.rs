@@ -61,6 +61,14 @@ impl Environment {
         );
     }
 
+    /// The names and texts of the variables that expansion could change.
+    pub fn templates(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter().filter_map(|(name, value)| match value {
+            EnvValue::Text(text) if text.contains("${") => Some((name, text)),
+            _ => None,
+        })
+    }
+
     /// The field and the key of each use of a secret.
     pub fn secret_uses(&self) -> impl Iterator<Item = (String, &str)> {
         self.0.iter().filter_map(|(name, value)| match value {

@@ -732,6 +732,7 @@ fn agent(n: u64) -> Agent {
         awaits_inventory: false,
         // As in `under_maintenance`, from here on.
         deactivated: false,
+        is_going_down: false,
         evacuation: None,
         drain: None,
         inverse_offer_answers: OrdMap::new(),

@@ -32,6 +32,13 @@ pub fn needed_by_task(task: &TaskInfo) -> BTreeSet<Ability> {
     if !task.config_files().is_empty() {
         needed.insert(Ability::ConfigFiles);
     }
+    if task
+        .regency
+        .as_ref()
+        .is_some_and(|it| it.expansion.is_some())
+    {
+        needed.insert(Ability::Expansion);
+    }
     // The members are the task's init steps and sidecars.
     for member in task.members() {
         needed.insert(Ability::Members);

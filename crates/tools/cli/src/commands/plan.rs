@@ -92,7 +92,10 @@ fn describe_fit(plan: &ChangePlan) -> Option<String> {
     // The masters check no room for a removal, nor for a job that names a peer cluster, which has this warning.
     let was_room_checked =
         plan.action != "remove" && !plan.warnings.iter().any(|it| it == ROOM_UNCHECKED_WARNING);
-    was_room_checked.then(|| "fits".to_owned())
+    was_room_checked.then(|| match plan.preempts {
+        0 => "fits".to_owned(),
+        n => format!("fits after preempting {n} task(s) of jobs"),
+    })
 }
 
 /// A line for each volume that is concerned.

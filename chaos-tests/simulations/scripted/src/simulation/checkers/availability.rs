@@ -31,8 +31,13 @@ impl Checker for AvailabilityChecker {
                 self.check(world, &victims)?;
             }
             Event::Signalling(machine, process, cause) => {
-                let is_ordered = cause == SignalCause::Drain || machine.is_marked_gone;
-                if !is_ordered && !self.judged.contains(&process.pid) {
+                let is_ordered = matches!(cause, SignalCause::Drain | SignalCause::Maintenance)
+                    || machine.is_marked_gone;
+                if !world.exempt_if(
+                    is_ordered,
+                    "W2: a plain drain, maintenance, or an agent marked gone",
+                ) && !self.judged.contains(&process.pid)
+                {
                     self.check(world, &[(machine, process)])?;
                 }
             }
@@ -57,8 +62,14 @@ impl AvailabilityChecker {
                 continue;
             };
             if !victim.is_serving()
-                || victim.has_unsent_status()
-                || self.named.contains(&victim.pid)
+                || world.exempt_if(
+                    victim.has_unsent_status(),
+                    "W2: a status that is not sent yet",
+                )
+                || world.exempt_if(
+                    self.named.contains(&victim.pid),
+                    "W2: an instance that an order names",
+                )
             {
                 continue;
             }

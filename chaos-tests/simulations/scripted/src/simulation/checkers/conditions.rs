@@ -150,7 +150,8 @@ fn check_start(world: &World, workflow: &[Run], step: &RunKey) -> CheckResult {
         let is_running = world.processes().any(|(machine, it)| {
             let may_overlap = machine.is_marked_gone
                 || matches!(it.workload, Workload::Job(job) if job.replaces_unreachable);
-            !may_overlap && it.spec.task.as_str().starts_with(&prefix)
+            it.spec.task.as_str().starts_with(&prefix)
+                && !world.exempt_if(may_overlap, "W9: a parent that was given up")
         });
         require(!is_running, "W9 step overtakes", || {
             format!("{} starts while {job} runs", step.job)

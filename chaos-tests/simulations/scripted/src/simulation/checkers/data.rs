@@ -72,6 +72,7 @@ impl Checker for DataChecker {
                         .iter()
                         .any(|it| it.as_str() == AppName::Db.path())
                     {
+                        world.exempt("W1: a further instance of a held app");
                         let n_launched = launches(calls).filter(|it| it.name == task.name).count();
                         count = count.max(world.instances(AppName::Db).count() + n_launched);
                     }
@@ -134,7 +135,14 @@ impl DataChecker {
             let is_withdrawn = world
                 .task(it)
                 .is_some_and(|task| task.signal_at().is_some());
-            world.is_attached(machine) && it.is_serving() && !is_withdrawn && it.updates.is_empty()
+            // Half way through a rollout, another volume may still be waiting for its instance.
+            let has_same_release =
+                it.app().map(|it| it.release) == users[0].1.app().map(|it| it.release);
+            world.is_attached(machine)
+                && it.is_serving()
+                && !is_withdrawn
+                && it.updates.is_empty()
+                && has_same_release
         }) && world
             .wanted(AppName::Db)
             .is_some_and(|it| it.instances == users.len());

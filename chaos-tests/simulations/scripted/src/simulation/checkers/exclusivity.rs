@@ -1,6 +1,6 @@
 //! The checker of W3: never two processes of a single-instance app, or of a job that forbids it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::{Checker, Event, require};
 use crate::CheckResult;
@@ -10,8 +10,8 @@ use crate::simulation::world::World;
 
 #[derive(Default)]
 pub(super) struct ExclusivityChecker {
-    /// The processes beside which another may start.
-    exempt: BTreeSet<u64>,
+    /// The processes beside which another may start, each with the reason.
+    exempt: BTreeMap<u64, &'static str>,
 }
 
 impl Checker for ExclusivityChecker {
@@ -25,8 +25,12 @@ impl Checker for ExclusivityChecker {
                 world.count("W3: an exclusive process starts");
                 for (machine, other) in world.processes().filter(|(_, it)| rule(it) == Some(broken))
                 {
-                    let is_exempt = machine.is_marked_gone || self.exempt.contains(&other.pid);
-                    require(is_exempt, broken, || {
+                    let exemption = match machine.is_marked_gone {
+                        true => Some("W3: an agent that was marked gone"),
+                        false => self.exempt.get(&other.pid).copied(),
+                    };
+                    exemption.inspect(|it| world.exempt(it));
+                    require(exemption.is_some(), broken, || {
                         format!("{process} starts while {other} runs on {}", machine.name)
                     })?;
                     world.count("W3: two run with an exemption");
@@ -58,8 +62,14 @@ impl ExclusivityChecker {
                 Workload::Outside => false,
             };
             let is_unknowable = !world.has_reported(machine) && world.task(process).is_none();
-            if is_accepted || is_unknowable {
-                self.exempt.insert(process.pid);
+            if is_accepted {
+                self.exempt.insert(
+                    process.pid,
+                    "W3: an unreachable process whose owner accepts that",
+                );
+            } else if is_unknowable {
+                self.exempt
+                    .insert(process.pid, "W3: a process that the restored backup lacks");
             }
         }
     }

@@ -7,13 +7,12 @@ use regency_types::WallTime;
 
 use super::{Checker, Event, require};
 use crate::CheckResult;
-use crate::simulation::definitions::{PoolSpec, SHORT_MIN_RUN_SECONDS};
-use crate::simulation::machine::GRACE_MS;
+use crate::simulation::definitions::{Footprint, PoolSpec, SHORT_MIN_RUN_SECONDS};
 use crate::simulation::world::World;
 
 /// The time in which a run that has room starts: its claim, and the patience for ordinary offers.
 const SLACK_MS: u64 = 3_000;
-const LACK_MAX_MS: u64 = SHORT_MIN_RUN_SECONDS * 1000 + GRACE_MS + SLACK_MS;
+const LACK_MAX_MS: u64 = (SHORT_MIN_RUN_SECONDS + Footprint::SMALL.stop_seconds) * 1000 + SLACK_MS;
 
 #[derive(Default)]
 pub(super) struct GuaranteeChecker {
@@ -55,6 +54,7 @@ impl GuaranteeChecker {
                 .iter_mut()
                 .filter(|((pool, _), _)| is_partial && *pool == claim.role)
             {
+                world.exempt("guarantee: an array has a claim for some of its tasks");
                 *last_met = world.wall;
             }
         }

@@ -41,6 +41,12 @@ impl Checker for KeptRoomChecker {
                 };
                 let before = previous
                     .filter(|(it, wall)| after.follows(it) && world.wall.0 <= wall.0 + TICK_MAX_MS);
+                let lacks_instance =
+                    |(name, count): (&AppName, &usize)| n_running(world, *name) < *count;
+                world.exempt_if(
+                    before.is_none() && counts.iter().any(lacks_instance),
+                    "W4: kept room across a long tick, or a change of leader or agents",
+                );
                 for name in [AppName::Web, AppName::Api, AppName::Billing] {
                     let n_kept = match (&before, counts.get(&name)) {
                         (Some((before, _)), Some(count)) => {
@@ -110,6 +116,11 @@ fn check(
     else {
         return Ok(0);
     };
+    // The room that is kept is that of the instance, even if its successor needs more.
+    let instances = before.tasks.iter().filter(|it| it.owner == demand.owner);
+    demand.mem = instances
+        .map(|it| it.allocation.mem)
+        .fold(demand.mem, i64::min);
     demand.n_tasks = n_lost as i64;
     let is_rival = |task: &Task| {
         task.owner != demand.owner && before.tasks.iter().all(|it| it.pid != task.pid)

@@ -5,7 +5,9 @@ mod availability;
 mod bounds;
 mod budget;
 mod checkpoint;
+mod commits;
 mod conditions;
+mod contents;
 mod data;
 mod discovery;
 mod exclusivity;
@@ -27,13 +29,14 @@ mod rollouts;
 pub(super) mod silence;
 mod succession;
 mod validation;
+mod volume_agent;
 
 use regency_api::jobs::Run;
 use regency_state::Command;
 use regency_wire::v1::TaskInfo;
 use regency_workload::{Call, Error};
 
-use super::definitions::{AppName, JobKind, PoolSpec};
+use super::definitions::{AppName, AppSpec, JobKind, PoolSpec};
 use super::machine::{Machine, Process};
 use super::profile::Profile;
 use super::step::MachineStep;
@@ -76,9 +79,11 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
             all.push(Box::<fitness::FitnessChecker>::default());
             return all;
         }
-        Profile::Applications => {
+        Profile::Applications | Profile::Together => {
             let mut all = common();
             all.push(Box::<rollouts::RolloutChecker>::default());
+            all.push(Box::<commits::CommitChecker>::default());
+            all.push(Box::<volume_agent::VolumeAgentChecker>::default());
             return all;
         }
         // Its rules span the clusters.
@@ -106,6 +111,7 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
 fn common() -> Vec<Box<dyn Checker>> {
     vec![
         Box::<data::DataChecker>::default(),
+        Box::<contents::ContentChecker>::default(),
         Box::<availability::AvailabilityChecker>::default(),
         Box::<succession::SuccessionChecker>::default(),
         Box::<exclusivity::ExclusivityChecker>::default(),
@@ -128,6 +134,8 @@ fn common() -> Vec<Box<dyn Checker>> {
 #[derive(Clone, Copy)]
 pub(super) enum Event<'a> {
     Ordered(Order<'a>),
+    /// The apps of one file, after their orders.
+    Applied(&'a [AppSpec]),
     PoolSet(PoolSpec),
     BudgetSet(u64),
     /// No task has succeeded for a while, so the runs that wait have taken what room there is.
@@ -165,6 +173,8 @@ pub(super) enum Event<'a> {
 pub(super) enum Order<'a> {
     /// A whole definition, or a deletion as a side effect.
     Define(AppName),
+    /// A change of an app by the rollback of another.
+    TakeAlong(AppName),
     /// A scale or a restart.
     Adjust,
     /// The promotion of this release, or the retry of its migration.
@@ -186,6 +196,7 @@ pub(super) enum Order<'a> {
 pub(super) enum SignalCause {
     Kill,
     Drain,
+    Maintenance,
     FrameworkShutdown,
     AgentShutdown,
 }

@@ -3,7 +3,7 @@
 
 use regency_workload::Unrestricted;
 
-use super::oracle::{Cluster, Cpus, Demand, Origin, demands};
+use super::oracle::{Allocation, Cluster, Cpus, Demand, Origin, demands};
 use super::{Checker, Event, Finding, Order, silence};
 use crate::CheckResult;
 use crate::simulation::definitions::AppName;
@@ -26,7 +26,8 @@ impl Checker for PlacementChecker {
     }
 
     fn findings(&self, world: &World) -> Vec<Finding> {
-        let Some(cluster) = Cluster::read(world) else {
+        let Some(cluster) = Cluster::read_open_agents(world) else {
+            world.exempt("W4, W5: at an inspection the masters do not know what runs");
             return Vec::new();
         };
         let finding = |demand: Demand| {
@@ -73,6 +74,11 @@ impl PlacementChecker {
         if self.fits_new_machines(world, cluster, demand) {
             return Some(("W4 no machine", "the group may grow for it"));
         }
+        let mut without_mem = demand.clone();
+        without_mem.mem = 1;
+        if cluster.fits(&without_mem) {
+            world.count("W4: memory alone is short");
+        }
         world.count(match demand.origin {
             Origin::App(_) => "W4: an instance has no room",
             Origin::Run { .. } => "W4: a run has no room",
@@ -83,9 +89,8 @@ impl PlacementChecker {
 
     fn fits_new_machines(&self, world: &World, cluster: &Cluster, demand: &Demand) -> bool {
         let exporter = world.version_in_force(AppName::Exporter);
-        let is_exporter =
-            matches!(demand.origin, Origin::App(app) if app.name == AppName::Exporter);
-        let may_buy = (demand.is_missing_instance() && !is_exporter)
+        let is_tied = matches!(demand.origin, Origin::App(app) if matches!(app.name, AppName::Exporter | AppName::Db));
+        let may_buy = (demand.is_missing_instance() && !is_tied)
             || matches!(demand.origin, Origin::Run { .. });
         // A machine that is lost may count against the maximum.
         let is_group_intact = !world.is_restored()
@@ -93,12 +98,22 @@ impl PlacementChecker {
             && world.masters.state.agents().all(|it| it.is_registered());
         let mut grown = cluster.clone();
         for n in world.rented().count()..self.machines_max {
-            grown.agents.insert(
-                format!("new{n}"),
-                TEMPLATE_CPUS - exporter.map_or(0, |it| it.millicpus()),
-            );
+            let host = format!("new{n}");
+            grown.agents.insert(host.clone(), TEMPLATE_CPUS);
+            grown.reservations.extend(exporter.map(|it| Allocation {
+                host,
+                pool: it.pool.to_owned(),
+                cpus: it.millicpus(),
+                mem: it.footprint.mem,
+            }));
         }
-        may_buy && is_group_intact && world.provider_fails_until <= world.wall && grown.fits(demand)
+        let is_unclear = !is_group_intact || world.wall < world.provider_fails_until;
+        may_buy
+            && grown.fits(demand)
+            && !world.exempt_if(
+                is_unclear,
+                "W4: machines after a restore, a loss or an outage",
+            )
     }
 }
 

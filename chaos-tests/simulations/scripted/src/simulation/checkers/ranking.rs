@@ -11,7 +11,7 @@ use regency_types::WallTime;
 use regency_workload::{Unrestricted, framework};
 
 use super::checkpoint::Checkpoint;
-use super::oracle::{Cluster, Demand, Origin, Task, demands};
+use super::oracle::{Allocation, Claim, Cluster, Demand, Origin, Task, demands, snapshot};
 use super::{Checker, Event, require};
 use crate::CheckResult;
 use crate::simulation::definitions::AppName;
@@ -28,6 +28,10 @@ pub(super) struct RankingChecker {
     has_entries: bool,
     /// Whether the outside framework got an offer in this tick.
     has_outside_offer: bool,
+    /// The waiting claims that runs have had in this tick, by owner and host. Smaller work may start beside them.
+    run_claims: BTreeMap<(String, String), Claim>,
+    /// What apps were offered in this tick. That is more than they take if a smaller version has just been applied.
+    app_offers: Vec<Allocation>,
     last_failures: BTreeMap<AppName, WallTime>,
     /// The wanted instances of each app at the end of the last tick.
     counts: BTreeMap<PathId, u32>,
@@ -39,6 +43,12 @@ impl Checker for RankingChecker {
             Event::Committing(Command::ExpireFilters(_)) => {}
             Event::Committing(command) => {
                 self.has_entries = true;
+                let waiting = snapshot::claims(&world.masters.state)
+                    .filter(|it| !it.is_assured && !it.owner.starts_with("app "));
+                self.run_claims
+                    .extend(waiting.map(|it| ((it.owner.clone(), it.allocation.host.clone()), it)));
+                self.app_offers
+                    .extend(snapshot::app_offers(&world.masters.state, command));
                 self.has_outside_offer |= matches!(command, Command::IssueOffers(it)
                     if it.plans.iter().any(|it| !framework::is_builtin_id(it.framework.as_str())));
                 let processes = world.machines.iter().flat_map(|it| &it.processes);
@@ -50,6 +60,8 @@ impl Checker for RankingChecker {
                 let result = self.compare(world);
                 self.has_entries = false;
                 self.has_outside_offer = false;
+                self.run_claims.clear();
+                self.app_offers.clear();
                 return result;
             }
             _ => {}
@@ -67,8 +79,15 @@ impl RankingChecker {
         // The planner hears of a lower count from the service engine, one round after its commit.
         let has_lower_count = self.update_counts(world);
         if let (Some((before, waited)), Some((after, waiting))) = (previous, &self.previous)
-            && after.follows(&before)
-            && !has_lower_count
+            && !waiting.is_empty()
+            && !world.exempt_if(
+                !after.follows(&before),
+                "W4: the order, across a change of leader or agents",
+            )
+            && !world.exempt_if(
+                has_lower_count,
+                "W4: the order, when the count of an app falls",
+            )
         {
             for demand in waiting.iter().filter(|it| waited.contains(it)) {
                 self.check(world, &before.cluster, &after.cluster, demand)?;
@@ -99,7 +118,10 @@ impl RankingChecker {
             Origin::App(app) => {
                 let failure = self.last_failures.get(&app.name);
                 demand.is_missing_instance()
-                    && failure.is_none_or(|it| it.0 + BACKOFF_MS < world.wall.0)
+                    && !world.exempt_if(
+                        failure.is_some_and(|it| world.wall.0 <= it.0 + BACKOFF_MS),
+                        "W4: the order, for an app that has just failed",
+                    )
             }
             Origin::Run { .. } => true,
             // It may have declined the agent.
@@ -123,9 +145,16 @@ impl RankingChecker {
                 Workload::App(_) => false,
                 // A demand that fits only in the offers of others waits, and may be passed.
                 Workload::Job(_) => {
-                    before.offers.is_empty()
-                        && !self.has_outside_offer
-                        && !had_claim(before, task, demand)
+                    let has_offers = !before.offers.is_empty() || self.has_outside_offer;
+                    is_new(task)
+                        && !world.exempt_if(
+                            has_offers,
+                            "W4: the order, while the outside framework has offers",
+                        )
+                        && !world.exempt_if(
+                            had_claim(before, task, demand),
+                            "W4: a start out of an earlier claim",
+                        )
                 }
                 Workload::Outside => before.offers.is_empty(),
             };
@@ -136,9 +165,28 @@ impl RankingChecker {
         };
         world.count("W4: lower-ranked work starts while other work waits");
         let mut alternative = after.without(has_passed);
+        let is_instance = |it: &&mut Task| is_new(it) && matches!(it.workload, Workload::App(_));
+        for instance in alternative.tasks.iter_mut().filter(is_instance) {
+            let used = &mut instance.allocation;
+            let offers = self
+                .app_offers
+                .iter()
+                .filter(|it| it.host == used.host && it.cpus == used.cpus);
+            used.mem = offers.map(|it| it.mem).fold(used.mem, i64::max);
+        }
         let has_ended = |owner: &String| after.claims.iter().all(|it| it.owner != *owner);
         let ended_claims = before.claims.iter().filter(|it| has_ended(&it.owner));
-        alternative.claims.extend(ended_claims.cloned());
+        let is_interim = |it: &&Claim| {
+            has_ended(&it.owner)
+                && before
+                    .claims
+                    .iter()
+                    .all(|earlier| earlier.owner != it.owner)
+        };
+        let interim_claims = self.run_claims.values().filter(is_interim);
+        alternative
+            .claims
+            .extend(ended_claims.chain(interim_claims).cloned());
         let rule = match task.allocation.pool == demand.pool {
             true => "W4 passed in its pool",
             false => "W4 passed by another pool",

@@ -77,7 +77,9 @@ fn holds(world: &World, cluster: &Cluster, demand: &Demand, cause: Cause) -> boo
 }
 
 fn is_false(world: &World, cluster: &Cluster, demand: &Demand, text: &str) -> bool {
-    Cause::classify(text).is_some_and(|it| !holds(world, cluster, demand, it))
+    let cause = Cause::classify(text);
+    world.exempt_if(cause.is_none(), "W5: a text that names no cause");
+    cause.is_some_and(|it| !holds(world, cluster, demand, it))
 }
 
 fn wrong_reason(world: &World, cluster: &Cluster, demand: &Demand) -> Option<String> {
@@ -97,8 +99,11 @@ fn wrong_plan(world: &World, cluster: &Cluster, demand: &Demand) -> Option<Strin
     let mut copy = demand.clone();
     copy.owner = COPY_OWNER.to_owned();
     let obstacle = match &demand.origin {
-        _ if !demand.may_preempt || demand.taken_hosts.is_some() => return None,
-        Origin::App(app) => world.app_plan_obstacle(app.pool),
+        _ if !demand.may_preempt || demand.taken_hosts.is_some() => {
+            world.exempt("W5: plan for work that may not preempt or has constraints");
+            return None;
+        }
+        Origin::App(app) => world.app_plan_obstacle(app.pool, demand.mem),
         Origin::Run { spec, .. } => world.job_plan_obstacle(*spec, demand.n_tasks.cast_unsigned()),
         Origin::Outside => return None,
     };
@@ -122,7 +127,13 @@ fn wrong_scaler(world: &World, cluster: &Cluster, demand: &Demand) -> Option<Str
         && demands(world)
             .iter()
             .any(|it| it.pool == demand.pool && it.owner != demand.owner);
-    (is_limit && !has_rivals && !holds(world, cluster, demand, Cause::Limit)).then_some(text)
+    (is_limit
+        && !world.exempt_if(
+            has_rivals,
+            "W5: the scaler at a limit that other work waits for",
+        )
+        && !holds(world, cluster, demand, Cause::Limit))
+    .then_some(text)
 }
 
 fn wrong_status(world: &World, cluster: &Cluster, demand: &Demand) -> Option<String> {

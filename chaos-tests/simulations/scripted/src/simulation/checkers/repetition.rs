@@ -22,7 +22,10 @@ impl Checker for RepetitionChecker {
     fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
         match event {
             Event::Ordered(Order::RetryRun(run)) => self.retried.extend([run.id.clone()]),
-            Event::Starting(process) if must_start_once(process) && !world.is_restored() => {
+            Event::Starting(process)
+                if must_start_once(process)
+                    && !world.exempt_if(world.is_restored(), "W11: a restored cluster") =>
+            {
                 let (run, index, _) = RunKey::from_task_id(process.spec.task.as_str()).unwrap();
                 if self.retried.contains(run.id.as_str()) {
                     return Ok(());

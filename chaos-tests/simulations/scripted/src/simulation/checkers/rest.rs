@@ -67,13 +67,24 @@ impl Checker for RestChecker {
 
     fn findings(&self, world: &World) -> Vec<Finding> {
         let now = world.wall.0;
-        if self.last_change.is_none_or(|it| now < it.0 + SETTLING_MS) {
+        let Some(last_change) = self.last_change else {
+            return Vec::new();
+        };
+        if world.exempt_if(
+            now < last_change.0 + SETTLING_MS,
+            "W6: a rest of less than 600 s",
+        ) {
             return Vec::new();
         }
         world.count("W6: nothing changes outside");
         let recent = self.activities.iter().filter(|(rule, (wall, _))| {
             // Each retry writes, and may need a machine. It may not preempt again.
-            now < wall.0 + QUIET_MS && (**rule == KILLS || !self.has_crash_loop)
+            now < wall.0 + QUIET_MS
+                && (**rule == KILLS
+                    || !world.exempt_if(
+                        self.has_crash_loop,
+                        "W6: the writes and machines of a crash loop",
+                    ))
         });
         let findings = recent.map(|(rule, (_, what))| Finding {
             rule,

@@ -123,7 +123,7 @@ impl RestoreChecker {
             Order::Machine(machine, MachineStep::Reactivate) => {
                 self.in_use.extend([machine.name.clone()])
             }
-            Order::Machine(machine, MachineStep::Drain) => {
+            Order::Machine(machine, MachineStep::Drain | MachineStep::StartMaintenance) => {
                 self.drained.extend(machine.alive().map(|it| it.pid));
                 self.in_use.retain(|it| *it != machine.name)
             }
@@ -135,7 +135,9 @@ impl RestoreChecker {
         }
         for (_, process) in world.processes() {
             let is_decided = match order {
-                Order::Define(app) | Order::Remove(app) => process.belongs_to(app),
+                Order::Define(app) | Order::TakeAlong(app) | Order::Remove(app) => {
+                    process.belongs_to(app)
+                }
                 Order::Kill(other) => other.pid == process.pid,
                 Order::DestroyVolume(id) => process.volume.as_ref() == Some(id),
                 Order::StopJob(kind) => {
@@ -169,6 +171,7 @@ impl RestoreChecker {
                 "restore repeats a drain",
                 what,
             ),
+            SignalCause::Maintenance => Ok(()),
             _ if machine.is_marked_gone => Ok(()),
             SignalCause::AgentShutdown => require(false, "restore shuts an agent down", what),
             _ if process.app().is_none() => require(

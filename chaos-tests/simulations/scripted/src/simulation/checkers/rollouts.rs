@@ -58,7 +58,9 @@ impl Checker for RolloutChecker {
             Event::Ordered(Order::PassGate(release)) => self.permitted.extend([release]),
             Event::Ordered(Order::Kill(process)) => self.named.extend([process.pid]),
             // It may be a rollback, which passes no canary.
-            Event::Ordered(Order::Define(name)) => drop(self.canaries.remove(&name)),
+            Event::Ordered(Order::Define(name) | Order::TakeAlong(name)) => {
+                self.canaries.remove(&name);
+            }
             // It lets the runs of the backup go on.
             Event::Ordered(Order::Release) => self.permitted.extend(&self.started),
             Event::Starting(process) => match process.app() {

@@ -41,6 +41,11 @@ impl Checker for SilenceChecker {
             Event::RestBegins => self.lasting = deviations(world),
             Event::RestEnds if !self.lasting.is_empty() => {
                 let current = deviations(world);
+                let is_new = |it| !self.lasting.contains(it);
+                world.exempt_if(
+                    current.iter().any(is_new),
+                    "W7: what has changed during the rest",
+                );
                 self.lasting.retain(|it| current.contains(it));
                 if !self.lasting.is_empty() {
                     world.count("W7: something stays other than wanted");
@@ -69,6 +74,7 @@ pub(in crate::simulation) fn unlisted(world: &World) -> Vec<Deviation> {
     for problem in world.masters.problems(world.wall) {
         // It says that the whole cluster does nothing.
         if problem.runbook == "restore-waits" && problem.subject == "cluster" {
+            world.exempt("W7: a restored cluster that waits for its agents");
             return Vec::new();
         }
         all.retain(|it| {

@@ -18,20 +18,23 @@ const WARM_UP_MS: u64 = 10_000;
 pub(super) struct SuccessionChecker {
     /// The processes whose end was ordered, or was decided while they needed no successor.
     exempt: BTreeSet<u64>,
+    from_backup: BTreeSet<u64>,
 }
 
 impl Checker for SuccessionChecker {
     fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
         match event {
             Event::Ordered(Order::Kill(process)) => self.exempt.extend([process.pid]),
-            Event::Ordered(Order::Remove(name) | Order::Define(name))
+            Event::Ordered(Order::Remove(name) | Order::Define(name) | Order::TakeAlong(name))
                 if world.wanted(name).is_none() =>
             {
                 self.exempt
                     .extend(world.instances(name).map(|(_, it)| it.pid));
             }
             // The backup may have orders of its own.
-            Event::Restored(_) => self.exempt.extend(world.processes().map(|(_, it)| it.pid)),
+            Event::Restored(_) => self
+                .from_backup
+                .extend(world.processes().map(|(_, it)| it.pid)),
             Event::Decided(calls) => {
                 let victims = world.victims(calls);
                 let spared = victims.iter().filter(|it| !needs_room(world, it, &victims));
@@ -65,14 +68,19 @@ impl SuccessionChecker {
             if self.exempt.contains(&process.pid) || !needs_room(world, victim, &victims) {
                 continue;
             }
+            let is_from_backup = self.from_backup.contains(&process.pid);
+            if world.exempt_if(
+                is_from_backup,
+                "W2: the room of an instance that is older than a restore",
+            ) {
+                continue;
+            }
             world.count("W2: an instance is stopped before its successor starts");
             let owner = format!("app {}", process.app().unwrap().name);
             let is_claimed = claims
                 .iter()
                 .any(|it| matches!(it, ClaimChange::Put(it) if it.owner.starts_with(&owner) && it.is_assured));
-            let is_reserved =
-                process.volume.is_some() && world.agent(machine).is_some_and(|it| it.is_active());
-            require(is_claimed || is_reserved, "W2 room not held", || {
+            require(is_claimed, "W2 room not held", || {
                 format!("{process} on {} is killed without a claim", machine.name)
             })?;
         }

@@ -2,7 +2,7 @@
 
 use regency_testkit::Rng;
 
-use crate::simulation::definitions::{JobKind, JobSpec, POOLS, PoolSpec};
+use crate::simulation::definitions::{Footprint, JobKind, JobSpec, POOLS, PoolSpec};
 use crate::simulation::federation::NAMES;
 use crate::simulation::step::{ClusterStep, LinkState, MachineStep, PeerStep, Step};
 
@@ -101,6 +101,7 @@ fn job(rng: &mut Rng, release: u64) -> PeerStep {
         bid: None,
         is_preemptible: false,
         replaces_unreachable: false,
+        footprint: Footprint::SMALL,
     };
     let mut others: Vec<usize> = (0..NAMES.len()).collect();
     let n_clusters = *rng.pick(&[0, 1, 2, 2, 3, 3]).unwrap();

@@ -3,7 +3,7 @@
 use regency_testkit::Rng;
 
 use crate::simulation::definitions::{
-    AMPLE_CPUS, AppName, AppSpec, JobKind, JobSpec, PoolSpec, Program, SHARED_POOLS,
+    AMPLE_CPUS, AppName, AppSpec, Footprint, JobKind, JobSpec, PoolSpec, Program, SHARED_POOLS,
 };
 use crate::simulation::machine::WHOLE_CPUS;
 use crate::simulation::step::{AppStep, ClusterStep, JobStep, MachineStep, Step};
@@ -143,6 +143,7 @@ impl Generator {
             depends_on_db: false,
             rolls_back: false,
             replaces_unreachable: false,
+            footprint: Footprint::SMALL,
         };
         Step::App(USER, AppStep::Apply(vec![app]))
     }
@@ -167,6 +168,7 @@ impl Generator {
             bid: None,
             is_preemptible: self.rng.chance(60),
             replaces_unreachable: false,
+            footprint: Footprint::SMALL,
         };
         Step::Job(USER, JobStep::Apply(job))
     }

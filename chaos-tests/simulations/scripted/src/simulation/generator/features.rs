@@ -6,7 +6,7 @@ use regency_workload::restore::DrainRelease;
 use super::SCHEDULE_STEPS;
 use crate::simulation::applications::{ApplicationFields, Migration};
 use crate::simulation::definitions::{
-    AMPLE_CPUS, APP_POOL, AppName, AppSpec, JobKind, JobSpec, POOLS, PoolSpec, Program,
+    AMPLE_CPUS, APP_POOL, AppName, AppSpec, Footprint, JobKind, JobSpec, POOLS, PoolSpec, Program,
 };
 use crate::simulation::step::{AppStep, ClusterStep, JobStep, MachineStep, Step};
 
@@ -83,6 +83,22 @@ const APPLICATION_FEATURES: [Feature; 12] = [
     feature(35, 4, Generator::disaster),
 ];
 
+const TOGETHER_FEATURES: [Feature; 13] = [
+    setup(15, 1, Generator::group),
+    setup(25, 1, Generator::pool),
+    setup(100, 5, Generator::commit),
+    setup(70, 3, Generator::batch),
+    setup(25, 1, Generator::retries),
+    feature(90, 5, Generator::rollback),
+    feature(60, 2, Generator::app_change),
+    feature(50, 2, Generator::decision),
+    feature(40, 2, Generator::process_fault),
+    feature(30, 2, Generator::machine_fault),
+    feature(70, 5, Generator::drain),
+    feature(30, 2, Generator::master_fault),
+    feature(20, 3, Generator::disaster),
+];
+
 struct Generator {
     has_application_fields: bool,
     rng: Rng,
@@ -122,6 +138,10 @@ pub(super) fn databases(rng: Rng) -> Vec<Step> {
 
 pub(super) fn applications(rng: Rng) -> Vec<Step> {
     draw_steps(rng, &APPLICATION_FEATURES, &AppName::ALL)
+}
+
+pub(super) fn together(rng: Rng) -> Vec<Step> {
+    draw_steps(rng, &TOGETHER_FEATURES, &AppName::ALL)
 }
 
 fn draw_steps(mut rng: Rng, features: &[Feature], apps: &[AppName]) -> Vec<Step> {
@@ -239,6 +259,7 @@ impl Generator {
             depends_on_db: name != AppName::Db && self.rng.chance(20),
             rolls_back: self.rng.chance(15),
             replaces_unreachable: self.rng.chance(25),
+            footprint: Footprint::SMALL,
         }
     }
 
@@ -273,6 +294,40 @@ impl Generator {
             false => AppStep::Apply(apps),
         };
         Step::App(self.principal(), step)
+    }
+
+    /// A file with the database and the apps that depend on it, of which some are broken.
+    fn commit(&mut self) -> Step {
+        if !self.apps.contains(&AppName::Db) {
+            self.apps.push(AppName::Db);
+        }
+        let mut apps = Vec::new();
+        for name in subset(&mut self.rng, &self.apps, 80) {
+            let mut app = self.app(name);
+            app.depends_on_db = name != AppName::Db && self.rng.chance(70);
+            if self.rng.chance(10) {
+                app.program = Program::Crashes;
+            }
+            apps.push(app);
+        }
+        Step::App(self.principal(), AppStep::Apply(apps))
+    }
+
+    fn rollback(&mut self) -> Step {
+        let name = self.choose(&self.apps.clone());
+        Step::App(self.principal(), AppStep::RollBack(name))
+    }
+
+    /// More tasks than there is room for, some of which hang.
+    fn batch(&mut self) -> Step {
+        let spec = JobSpec {
+            kind: JobKind::Array,
+            cpus: 1,
+            n_tasks: self.choose(&[4, 12]),
+            seconds: self.choose(&[200, 100_000]),
+            ..self.job()
+        };
+        Step::Job(self.principal(), JobStep::Apply(spec))
     }
 
     fn app_removal(&mut self) -> Step {
@@ -326,6 +381,7 @@ impl Generator {
             bid: None,
             is_preemptible: self.has_pools && self.rng.chance(70),
             replaces_unreachable: self.rng.chance(20),
+            footprint: Footprint::SMALL,
         }
     }
 

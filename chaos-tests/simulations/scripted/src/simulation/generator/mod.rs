@@ -9,8 +9,9 @@ mod workflows;
 
 use regency_testkit::Rng;
 
+use super::definitions::{AppName, Footprint};
 use super::profile::Profile;
-use super::step::{AppStep, MachineStep, ScheduleStep, Step};
+use super::step::{AppStep, JobStep, MachineStep, ScheduleStep, Step};
 
 const SCHEDULE_STEPS: [ScheduleStep; 4] = [
     ScheduleStep::Pause,
@@ -29,6 +30,7 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
             with_discovery(features::applications(rng))
         }
         Profile::Applications => features::applications(rng),
+        Profile::Together => crowded(features::together(rng), Rng::new(!seed)),
         Profile::Clusters => clusters::steps(&mut rng),
         Profile::Databases => features::databases(rng),
         Profile::Contention => contention::steps(rng),
@@ -55,6 +57,40 @@ fn with_sickness(steps: Vec<Step>, mut rng: Rng) -> Vec<Step> {
         all.push(step);
     }
     all
+}
+
+/// Gives the apps and jobs of a history their sizes. Each kind of scarcity is in half of the histories.
+fn crowded(mut steps: Vec<Step>, mut rng: Rng) -> Vec<Step> {
+    let is_db_large = rng.chance(70);
+    let is_memory_scarce = rng.chance(50);
+    let is_slow_to_stop = rng.chance(50);
+    let mut footprint = || Footprint {
+        mem: if is_memory_scarce && rng.chance(50) {
+            400
+        } else {
+            Footprint::SMALL.mem
+        },
+        stop_seconds: if is_slow_to_stop && rng.chance(70) {
+            25
+        } else {
+            Footprint::SMALL.stop_seconds
+        },
+    };
+    for step in &mut steps {
+        match step {
+            Step::App(_, AppStep::Apply(apps) | AppStep::ApplyGroup(apps)) => {
+                for app in apps {
+                    app.footprint = footprint();
+                    if let (AppName::Db, Some(fields)) = (app.name, &mut app.application) {
+                        fields.is_large = is_db_large;
+                    }
+                }
+            }
+            Step::Job(_, JobStep::Apply(job)) => job.footprint = footprint(),
+            _ => {}
+        }
+    }
+    steps
 }
 
 fn with_discovery(mut steps: Vec<Step>) -> Vec<Step> {

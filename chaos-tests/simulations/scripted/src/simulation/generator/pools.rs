@@ -3,7 +3,7 @@
 use regency_testkit::Rng;
 
 use crate::simulation::definitions::{
-    ALL_POOLS, Bid, JobKind, JobSpec, PoolSpec, SHORT_MIN_RUN_SECONDS,
+    ALL_POOLS, Bid, Footprint, JobKind, JobSpec, PoolSpec, SHORT_MIN_RUN_SECONDS,
 };
 use crate::simulation::machine::WHOLE_CPUS;
 use crate::simulation::step::{ClusterStep, JobStep, Step};
@@ -141,6 +141,7 @@ pub(super) fn single_task(release: u64) -> JobSpec {
         bid: None,
         is_preemptible: false,
         replaces_unreachable: false,
+        footprint: Footprint::SMALL,
     }
 }
 

@@ -426,3 +426,29 @@ fn a_run_that_a_restore_holds_is_not_preempted() {
     it.pass(1 + GRACE);
     assert_eq!(it.running(), json!({"spot": 4}));
 }
+
+#[test]
+fn a_run_does_not_wait_for_the_room_of_an_instance_in_a_long_shutdown_delay() {
+    let mut it = Pools::new(1, json!({"p": {"minRunTimeSeconds": 0}}));
+    let web = app(json!({"cpus": 2, "shutdownDelaySeconds": 600}));
+    it.jobs.cluster.put("/web", web);
+    it.jobs.cluster.settle();
+    it.start("spot", spot("p", 2));
+    it.jobs.cluster.put("/web", json!({"instances": 0}));
+    for urgent in ["first", "second"] {
+        it.start(urgent, json!({"pools": ["p"], "priority": 90}));
+    }
+    it.pass(2 * GRACE);
+    assert_eq!(it.running(), json!({"first": 1, "second": 1, "web": 1}));
+}
+
+#[test]
+fn a_claim_on_room_that_is_coming_gives_way_to_room_that_is_there() {
+    let mut it = Pools::new(1, json!({"p": {"minRunTimeSeconds": 0}}));
+    it.start("spot", spot("p", 4));
+    it.start("urgent", json!({"pools": ["p"], "priority": 90}));
+    assert_eq!(it.killed(), json!({"spot": 1}));
+    it.jobs.cluster.add_host("new");
+    it.step(0);
+    assert_eq!(it.running()["urgent"], 1);
+}

@@ -13,11 +13,15 @@ use std::collections::BTreeSet;
 
 use regency_state::State;
 use regency_state::model::Task;
+use regency_types::DurationMs;
 
 use super::UNSEEN_END_MAX;
 use crate::cluster::QuotaConsumer;
 use crate::pass::Pass;
 use crate::pass::memory::continue_timer;
+
+/// The room of a withdrawn instance is coming only when its kill is this near. Its delay may be an hour.
+const SIGNAL_WAIT_MAX: DurationMs = DurationMs::from_secs(10);
 
 impl<'a> Pass<'_, 'a> {
     /// Counts the room of instances that are being killed as free soon: the pass may promise it to an app or run, but
@@ -48,11 +52,15 @@ impl<'a> Pass<'_, 'a> {
         //
         // A generation identifies one launch of a task.
         let vacated_generations: BTreeSet<_> = vacated.map(|task| task.generation).collect();
+        let signal_deadline = self.now + SIGNAL_WAIT_MAX;
         let may_count_as_free = |task: &Task| {
             if vacated_generations.contains(&task.generation) {
                 // The engine has requested the room. It must count as free so that the pass can give it to the
                 // successor, which is served before other work.
                 return true;
+            }
+            if task.signal_at().is_some_and(|at| at > signal_deadline) {
+                return false;
             }
             // The engine has not requested the room. That is its decision if it has seen the kill. There is no decision
             // to wait for if it does not know the task.

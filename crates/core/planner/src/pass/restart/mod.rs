@@ -13,7 +13,7 @@
 //!    claim of `web`.
 //!
 //! Two other kinds of work are served in this part of the pass, both tied to particular agents: persistent volumes
-//! that the engine wants to destroy, and apps that run one instance on every agent.
+//! that the engine wants to destroy, and instances that have data or belong to an app on every agent.
 //!
 //! Each app that lacks instances has a *lane*, its entry in the queue of the pass. The lane's *open roles* are the
 //! roles in which it still competes for resources. A lane without an open role gets nothing in this pass.
@@ -47,7 +47,7 @@ struct RestartingApp<'a> {
 }
 
 impl<'a> Pass<'_, 'a> {
-    /// Serves restarting instances, volumes to destroy, and apps that run on every agent. `apps` is `None`
+    /// Serves restarting instances, volumes to destroy, and instances that are tied to agents. `apps` is `None`
     /// while the service engine's demands are unknown.
     pub(super) fn serve_apps_before_turns(&mut self, apps: Option<&AppDemands<'a>>) {
         // Step 1: account for what earlier passes have left. This is needed even while the demands are unknown, since
@@ -71,18 +71,18 @@ impl<'a> Pass<'_, 'a> {
             restarting_apps.extend(self.prepare_restart(lane_index));
         }
 
-        // Step 3: serve the apps that run on every agent. They go first, because their instances can go nowhere else.
+        // Step 3: serve the instances that are tied to agents. They go first, because they can go nowhere else.
         // Launches begin only now that all room is set aside, so that no successor takes another app's room.
-        let (on_every_agent, movable): (Vec<_>, Vec<_>) = restarting_apps
+        let (tied, movable): (Vec<_>, Vec<_>) = restarting_apps
             .into_iter()
-            .partition(|app| self.is_for_every_agent(app.lane_index));
-        self.launch_successors_and_record_room(on_every_agent);
-        // An agent may be so new that the engine has not requested its instances of those apps yet. Their room is
+            .partition(|app| self.has_tied_instances(app.lane_index));
+        self.launch_successors_and_record_room(tied);
+        // An agent may be so new that the engine has not requested its instances of apps on every agent yet. Their room is
         // withheld, because other work could otherwise fill the agent first.
         for demand in &apps.new_agents {
             self.withhold_on_new_agent(demand);
         }
-        self.launch_on_every_agent();
+        self.launch_tied_instances();
 
         // Step 4: launch the successors of all other apps.
         self.launch_successors_and_record_room(movable);

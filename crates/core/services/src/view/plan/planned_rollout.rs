@@ -18,7 +18,7 @@ use regency_workload::fit::Requirements;
 use super::PlacementContext;
 use crate::before_deploy::task_demand;
 use crate::instance::instance_id_of_task;
-use crate::progress::BeforeDeployPhase;
+use crate::rollout::Migration;
 use crate::volume::VolumeSet;
 use crate::{Catalog, Definition, Instance, RunAs, Service, shape};
 
@@ -94,6 +94,9 @@ impl<'a> PlannedRollout<'a> {
         if let Some(reason) = new.app.unsupported_reason() {
             return Some(reason.to_owned());
         }
+        if self.service.would_stop_everywhere() {
+            return self.service.failure_message();
+        }
         if self.n_starts() > 0
             && let Err(denial) = check_launch(&new.app.run_as())
         {
@@ -118,14 +121,16 @@ impl<'a> PlannedRollout<'a> {
         } else {
             None
         };
-        let before_deploy_obstacle = before_deploy_task(self.catalog, new, self.context)
+        let rollout = &self.service.rollout;
+        let is_due = matches!(rollout.migration(), Some(Migration::Due { .. }));
+        let before_deploy_obstacle = is_due
+            .then(|| before_deploy_task(self.catalog, new, self.context))
+            .flatten()
             .and_then(|tasks| trial.preview_and_roll_back(&tasks, may_see))
             .map(|cause| format!("its beforeDeploy has no room: {cause}"));
         let n_new_canaries = (new.app.n_canaries() as usize).saturating_sub(self.kept.len());
-        // `progress.canary` is set only while the app has a canary that is not promoted yet.
-        let canary_obstacle = new
-            .progress
-            .canary
+        let canary_obstacle = rollout
+            .canary()
             .and_then(|_| trial.preview_and_roll_back(&pending(n_new_canaries), may_see))
             .map(|cause| format!("the canaries do not fit beside the old instances: {cause}"));
         // The three tries are independent. Report the obstacle that a real rollout would meet first.
@@ -202,13 +207,6 @@ fn before_deploy_task<'a>(
     context: PlacementContext<'a>,
 ) -> Option<PendingTasks<'a>> {
     let app = &definition.app;
-    let is_due = matches!(
-        definition.progress.before_deploy,
-        Some(BeforeDeployPhase::Due { .. })
-    );
-    if !is_due {
-        return None;
-    }
     let demand = task_demand(catalog, definition, context.default_roles)?;
     let needs = Requirements::new(demand, std::iter::empty(), context.region);
     Some(shape::pending_tasks(&app.id, Shape::for_run(needs), 1))

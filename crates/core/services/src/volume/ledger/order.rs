@@ -18,7 +18,7 @@ use regency_types::TaskState;
 use super::{ENTRIES_MAX, LedgerEntry, VolumeLedger};
 use crate::instance::instance_id_of_task;
 use crate::volume::VolumeSet;
-use crate::{Instance, Service};
+use crate::{Instance, Service, Version};
 
 impl Service {
     /// Updates the ledger: adds the volumes that it lacks, removes recovered volumes from its list of lost ones, and
@@ -113,8 +113,8 @@ impl Service {
         )
     }
 
-    /// Whether an instance still starts although its configuration is already replaced, as after a rollback. It is
-    /// killed before it serves, so its volume must not take the place of one that has the app's data.
+    /// Whether the volume of an instance must not take the place of one that has the app's data: its configuration
+    /// was rolled back, or was replaced before the instance served.
     fn is_abandoned_launch(&self, instance: &Instance) -> bool {
         let awaits_first_check = instance.labels.has_health_check && instance.healthy.is_none();
         let is_starting = match instance.task.state {
@@ -124,16 +124,12 @@ impl Service {
             TaskState::Running => awaits_first_check && !instance.task.status.is_empty(),
             _ => false,
         };
-        if !is_starting {
-            return false;
-        }
         // After a restore, an instance may run a version that the backup lacks. Its configuration then differs from the
         // current one without having been replaced by it.
         let is_version_in_history = self.version(instance.version()).is_some();
-        let is_config_replaced = self
-            .definition()
-            .is_some_and(|current| current.config != instance.labels.config);
-        is_version_in_history && is_config_replaced
+        let config = instance.labels.config;
+        let is_abandoned = |newest: Version| config > newest || (config < newest && is_starting);
+        is_version_in_history && self.definition().is_some_and(|it| is_abandoned(it.config))
     }
 }
 

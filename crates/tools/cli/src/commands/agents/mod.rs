@@ -4,6 +4,7 @@ mod gentle_drain;
 mod group;
 mod list;
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use clap::Subcommand;
 use regency_api::names;
 use regency_api::routes::VOLUMES;
 use regency_api::targets::Target;
-use regency_api::volumes::VolumeList;
+use regency_api::volumes::{Volume, VolumeList};
 use regency_operator::{CallError, OperatorClient, Parsed};
 use regency_telemetry::printable;
 use regency_wire::v1::DrainState;
@@ -23,6 +24,7 @@ use tokio::time::Instant;
 
 use super::QueryFlags;
 use super::confirmation::ConfirmationFlags;
+use super::execute::print_to_stderr;
 use super::execute::{block_on, print};
 use super::request::get_agents;
 use super::table::LayoutFlags;
@@ -138,6 +140,9 @@ async fn run_action(mut action: Action) -> anyhow::Result<()> {
     {
         args.confirm_loss_of_volumes(confirmation).await?;
     }
+    if let Action::Drain { args, .. } = &mut action {
+        args.warn_of_volumes().await?;
+    }
     match action {
         Action::List { layout, common } => list::show(&common, layout).await,
         Action::Group(command) => group::run(command).await,
@@ -236,20 +241,37 @@ impl AgentArgs {
         Ok(operator)
     }
 
-    /// Requests a confirmation if the agent has volumes that the caller can list.
-    async fn confirm_loss_of_volumes(
-        &mut self,
-        confirmation: ConfirmationFlags,
-    ) -> anyhow::Result<()> {
-        let list = match self.connect_and_resolve_id().await?.get(VOLUMES).await {
+    /// The volumes of apps on the agent, as far as the caller can list them.
+    async fn volumes(&mut self) -> anyhow::Result<Vec<Volume>> {
+        let mut list = match self.connect_and_resolve_id().await?.get(VOLUMES).await {
             // Masters before 0.4.0 lack the route.
             Err(CallError::UnexpectedResponse(_) | CallError::Denied(_)) => VolumeList::default(),
             response => serde_json::from_value(response?)?,
         };
-        let mut volumes = list
-            .volumes
-            .iter()
-            .filter(|it| it.agent_id.as_ref() == Some(&self.agent));
+        list.volumes
+            .retain(|it| it.agent_id.as_ref() == Some(&self.agent));
+        Ok(list.volumes)
+    }
+
+    /// Names the apps whose instances cannot leave the agent.
+    async fn warn_of_volumes(&mut self) -> anyhow::Result<()> {
+        let in_use = self.volumes().await?.into_iter().filter(|it| it.is_in_use);
+        let apps: BTreeSet<String> = in_use.filter_map(|it| it.app).collect();
+        for app in apps {
+            print_to_stderr(format!(
+                "warning: an instance of {} cannot move, since its volume is on this agent; once stopped, it waits for the agent's reactivation",
+                regency_telemetry::printable(&app)
+            ))?;
+        }
+        Ok(())
+    }
+
+    /// Requests a confirmation if the agent has volumes.
+    async fn confirm_loss_of_volumes(
+        &mut self,
+        confirmation: ConfirmationFlags,
+    ) -> anyhow::Result<()> {
+        let mut volumes = self.volumes().await?.into_iter();
         let Some(first) = volumes.next() else {
             return Ok(());
         };

@@ -16,7 +16,6 @@ use regency_operator::{CallError, OperatorClient};
 use regency_services::view::bodies::{
     DeploymentAction, DeploymentResult, DeploymentStatus, DeploymentStep,
 };
-use regency_state::{FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_DISCOVERY};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
@@ -29,14 +28,6 @@ use crate::commands::{ClusterFlags, request};
 /// The words by which masters refuse an unknown id, as in "DeploymentPlan 'ID' does not exist".
 const UNKNOWN_ID_TEXT: &str = "does not exist";
 const ID_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
-
-/// The feature level that the cluster needs for `field`, one of the fields that Regency adds to Marathon's apps.
-fn feature_level(field: &str) -> u32 {
-    match field {
-        "upstreams" | "shutdownDelaySeconds" => FEATURE_LEVEL_DISCOVERY,
-        _ => FEATURE_LEVEL_APPLICATIONS,
-    }
-}
 
 /// Whether an app has this id, or lies in a group that has it.
 pub(crate) fn is_within(app: &str, id: &str) -> bool {
@@ -77,10 +68,12 @@ pub(super) fn app_path(id: &str) -> String {
 }
 
 pub(super) fn v2_path(kind: &str, id: &str) -> String {
-    format!(
-        "/v2/{kind}/{}",
-        utf8_percent_encode(id.trim_matches('/'), ID_ESCAPES)
-    )
+    format!("/v2/{kind}/{}", encoded_id(id))
+}
+
+/// An id as the end of a path.
+pub(super) fn encoded_id(id: &str) -> impl std::fmt::Display {
+    utf8_percent_encode(id.trim_matches('/'), ID_ESCAPES)
 }
 
 /// A client for `/v2`.
@@ -105,10 +98,7 @@ impl MarathonClient {
             }
         }
         let wants_warnings = change.method == Method::PUT || change.is_undo();
-        let parameters = format!(
-            "{}&warnings={wants_warnings}",
-            change.force_parameter(force)
-        );
+        let parameters = format!("warnings={wants_warnings}{}", change.force_parameter(force));
         let response = self.send(change, &parameters).await?;
         DeploymentResult::deserialize(response).context("the response names no deployment")
     }
@@ -119,7 +109,7 @@ impl MarathonClient {
         change: &DeploymentRequest,
         force: bool,
     ) -> anyhow::Result<Vec<ChangePlan>> {
-        let parameters = change.force_parameter(force) + "&dryRun=true";
+        let parameters = format!("dryRun=true{}", change.force_parameter(force));
         let steps = DryRun::deserialize(self.send(change, &parameters).await?)?.steps;
         let actions = steps.into_iter().flat_map(|it| it.actions);
         let plans_with_ids_only: Vec<_> = actions
@@ -141,6 +131,18 @@ impl MarathonClient {
         Ok(plans.map_or(plans_with_ids_only, |all| {
             all.into_iter().filter(|it| it.action == "remove").collect()
         }))
+    }
+
+    /// Whether the masters have the route of a change without a body. Fails if they would refuse it.
+    pub(super) async fn has_route(&self, change: &DeploymentRequest) -> anyhow::Result<bool> {
+        match self.send(change, "dryRun=true").await {
+            Err(error)
+                if matches!(error.downcast_ref(), Some(CallError::UnexpectedResponse(_))) =>
+            {
+                Ok(false)
+            }
+            result => result.map(|_| true),
+        }
     }
 
     /// False for masters before 0.4.0, whose plans name no volumes.
@@ -176,14 +178,9 @@ impl MarathonClient {
     /// Fails if the request sets a non-Marathon field above the cluster's feature level. An earlier master ignores
     /// the fields that it does not know, and any master may be the next leader.
     async fn check_non_marathon_fields(&self, change: &DeploymentRequest) -> anyhow::Result<()> {
-        let Some(field) = change
-            .non_marathon_fields
-            .iter()
-            .max_by_key(|it| feature_level(it))
-        else {
+        let Some((needed, field)) = change.newest_field else {
             return Ok(());
         };
-        let needed = feature_level(field);
         if self.0.status().await?.body.feature_level >= needed {
             return Ok(());
         }
@@ -212,10 +209,15 @@ impl MarathonClient {
     /// Sends a change. If a deployment in progress blocks it, the error names that deployment and the remedies.
     async fn send(&self, change: &DeploymentRequest, parameters: &str) -> anyhow::Result<Value> {
         self.check_non_marathon_fields(change).await?;
-        let is_partial = change.method == Method::PATCH;
-        let mut path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
+        let mut path = format!("{}?{parameters}", change.path);
+        if !change.is_undo() {
+            path += &format!("&partialUpdate={}", change.method == Method::PATCH);
+        }
         let version_parameter = change.if_version.map(|it| format!("&ifVersion={it}"));
         path.push_str(&version_parameter.unwrap_or_default());
+        if change.is_only_for_named_app {
+            path.push_str("&only=true");
+        }
         let body = Some(&change.body).filter(|body| !body.is_null());
         let failure = match self.0.request(&change.method, &path, body).await {
             Ok(response) => return Ok(response),

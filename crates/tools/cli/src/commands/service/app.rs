@@ -56,6 +56,11 @@ impl App {
         }
     }
 
+    /// Whether it should have instances, and none of its newest version serves. Masters of the first releases do not say.
+    pub(super) fn is_down(&self) -> bool {
+        !self.condition.status.is_empty() && self.instances > 0 && self.condition.up_to_date == 0
+    }
+
     pub(super) fn is_failing(&self) -> bool {
         self.condition.status == "failing"
     }

@@ -14,10 +14,10 @@ use regency_telemetry::printable;
 use serde_json::{Value, json};
 
 use super::api::{MarathonClient, app_path};
-use super::app::App;
 use super::deployment_request::DeploymentRequest;
 use super::gate::GateFailure;
-use super::progress::DeploymentWatcher;
+use super::order;
+use super::progress::{DeploymentWatcher, Until};
 use super::progress_printer::FailingVersion;
 use super::standstill::Standstill;
 use crate::commands::QueryFlags;
@@ -71,9 +71,24 @@ pub(super) async fn deploy(
 }
 
 /// Ends the canary of an app, and waits for the rest of its deployment.
-pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()> {
+pub(super) async fn promote(
+    id: &str,
+    if_version: Option<u32>,
+    flags: &DeployFlags,
+) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&flags.common.masters).await?;
     let app = api.app(id).await?;
+    if let Some(expected) = if_version {
+        let newest = app
+            .condition
+            .version_number
+            .context("the leader does not know --if-version; upgrade the masters")?;
+        ensure!(
+            newest == expected,
+            "{0} is not promoted: its newest version is v{newest}, not v{expected}; see 'regency service versions {0} --diff'",
+            app.id
+        );
+    }
     ensure!(
         app.condition.gate.is_some(),
         "{} is not promoted: no upgrade of it is at a canary",
@@ -108,6 +123,7 @@ pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()>
     let started = StartedDeployments {
         api,
         started: vec![(&scope, result)],
+        began: tokio::time::Instant::now(),
     };
     await_all(&started, flags, DEPLOYED, print).await.map(drop)
 }
@@ -116,6 +132,8 @@ pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()>
 pub(crate) struct StartedDeployments<'a> {
     api: MarathonClient,
     started: Vec<(&'a DeploymentRequest, DeploymentResult<'static>)>,
+    /// The start of `--timeout`, which all of them share.
+    began: tokio::time::Instant,
 }
 
 /// Fails as [`start_all`] would, also if another deployment locks an app, and changes nothing.
@@ -136,18 +154,39 @@ pub(crate) async fn start_all<'a>(
     flags: &DeployFlags,
 ) -> anyhow::Result<StartedDeployments<'a>> {
     let api = MarathonClient::connect(&flags.common.masters).await?;
-    let mut started = Vec::new();
-    for change in changes {
-        let mut result = api
-            .start_deployment(change, flags.force)
-            .await
-            .map_err(|error| match started.len() {
-                0 => error,
-                n_started => error.context(format!(
-                    "only {n_started} of {} deployments have started",
-                    changes.len()
-                )),
-            })?;
+    let mut started: Vec<(&DeploymentRequest, DeploymentResult<'static>)> = Vec::new();
+    let began = tokio::time::Instant::now();
+    for turn in order::turns(changes) {
+        let change = turn.change;
+        let start = async {
+            let mut is_early =
+                turn.is_ahead_of_dependency || (flags.detach && !turn.awaited.is_empty());
+            for (earlier, deployment) in turn
+                .awaited
+                .iter()
+                .filter(|_| !flags.detach)
+                .map(|it| &started[*it])
+            {
+                let time_left = flags.timeout.saturating_sub(began.elapsed());
+                is_early |= !await_one(&api, earlier, deployment, flags, time_left, Until::Ended)
+                    .await?
+                    .is_empty();
+            }
+            if is_early {
+                print_warning(&format!(
+                    "{} does not wait for its dependencies in other groups; for that, put them into one group or one list of apps",
+                    change.path.trim_start_matches("/v2/")
+                ))?;
+            }
+            api.start_deployment(change, flags.force).await
+        };
+        let mut result = start.await.map_err(|error| match started.len() {
+            0 => error,
+            n_started => error.context(format!(
+                "only {n_started} of {} deployments have started",
+                changes.len()
+            )),
+        })?;
         // `--json` prints no empty list of warnings.
         result.warnings = result.warnings.filter(|warnings| !warnings.is_empty());
         for warning in result.warnings.iter().flatten() {
@@ -155,28 +194,33 @@ pub(crate) async fn start_all<'a>(
         }
         started.push((change, result));
     }
-    Ok(StartedDeployments { api, started })
+    Ok(StartedDeployments {
+        api,
+        started,
+        began,
+    })
 }
 
 /// Waits for each deployment, unless `--detach` is given, and prints its outcome; with `--json`, it calls `report`
 /// instead. Returns the apps that are paused at a canary.
 pub(crate) async fn await_all(
-    StartedDeployments { api, started }: &StartedDeployments<'_>,
+    StartedDeployments {
+        api,
+        started,
+        began,
+    }: &StartedDeployments<'_>,
     flags: &DeployFlags,
     success_word: &str,
     mut report: impl FnMut(Value) -> anyhow::Result<()>,
 ) -> anyhow::Result<BTreeSet<String>> {
     let mut all_paused = BTreeSet::new();
-    // All deployments share one `--timeout`. The deadline is `None` if the timeout is too large to be represented.
-    let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
     for (change, deployment) in started {
         let outcome = if flags.detach {
             Outcome::Started
         } else {
-            let time_left = deadline.map_or(flags.timeout, |it| {
-                it.duration_since(tokio::time::Instant::now())
-            });
-            let standstill = await_one(api, change, deployment, flags, time_left).await?;
+            let time_left = flags.timeout.saturating_sub(began.elapsed());
+            let standstill =
+                await_one(api, change, deployment, flags, time_left, Until::Serving).await?;
             // These failures are of upgrades that this command did not ask for, so they do not fail it.
             for failure in &standstill.failures {
                 print_warning(failure)?;
@@ -262,13 +306,14 @@ async fn await_one(
     deployment: &DeploymentResult<'static>,
     flags: &DeployFlags,
     time_left: Duration,
+    until: Until,
 ) -> anyhow::Result<Standstill> {
     let watcher = DeploymentWatcher {
         api,
         change,
         own_deployment: deployment,
     };
-    let completion = tokio::time::timeout(time_left, watcher.wait_for_completion()).await;
+    let completion = tokio::time::timeout(time_left, watcher.wait_for_completion(until)).await;
     let completion = completion.ok().with_context(|| {
         let waited = humantime::format_duration(flags.timeout);
         format!("the deployment is still in progress after {waited}; 'regency service status APP' says why, and 'regency service rollback APP' undoes it")
@@ -284,7 +329,7 @@ async fn await_one(
     completion
 }
 
-fn print_warning(text: &str) -> std::io::Result<()> {
+pub(super) fn print_warning(text: &str) -> std::io::Result<()> {
     writeln!(
         std::io::stderr(),
         "warning: {}",
@@ -296,29 +341,4 @@ fn print_pause(app: &str) -> anyhow::Result<()> {
     print(with_cluster_flag(format!(
         "paused at the canary of {app}, not deployed; run 'regency service promote {app}' or 'regency service rollback {app}'"
     )))
-}
-
-/// Fails if an app of the changes has no serving instance. An unchanged app has no deployment that would show it.
-pub(crate) async fn check_serving(
-    changes: &[DeploymentRequest],
-    flags: &DeployFlags,
-) -> anyhow::Result<()> {
-    let api = MarathonClient::connect(&flags.common.masters).await?;
-    let apps: Vec<App> = api
-        .get(
-            "/v2/apps?embed=apps.taskStats&embed=apps.condition",
-            "/apps",
-        )
-        .await?;
-    for app in apps
-        .iter()
-        .filter(|app| changes.iter().any(|it| it.covers_app(&app.id)))
-    {
-        ensure!(
-            app.instances == 0 || app.condition.up_to_date > 0,
-            "no instance of this version of {0} serves; see 'regency service status {0}'",
-            app.id
-        );
-    }
-    Ok(())
 }

@@ -1,13 +1,14 @@
 //! A request to Marathon's `/v2` API that changes apps, and so starts a deployment.
 
-use std::collections::BTreeSet;
-
 use http::Method;
-use regency_services::app::NON_MARATHON_FIELDS;
+use regency_services::app::fields::kept_fields;
 use serde_json::Value;
 
 use super::api::is_within;
 use crate::commands::definitions::RequestSource;
+
+/// Followed by the id of an app, the route of its rollback.
+pub(super) const ROLLBACK_PATH: &str = "/regency/rollback/";
 
 /// A request that starts a deployment.
 #[derive(Debug, PartialEq)]
@@ -21,8 +22,10 @@ pub(crate) struct DeploymentRequest {
     pub(super) if_version: Option<u32>,
     /// Whether its purpose is to end a deployment in progress, so that it needs no `--force`.
     pub(super) replaces_deployment: bool,
-    /// The [`NON_MARATHON_FIELDS`] that its apps set.
-    pub(super) non_marathon_fields: BTreeSet<&'static str>,
+    /// For a rollback, whether it leaves the other apps of its deployment alone.
+    pub(super) is_only_for_named_app: bool,
+    /// Of the fields that its apps set and Marathon lacks, the highest feature level and the field that needs it.
+    pub(super) newest_field: Option<(u32, &'static str)>,
 }
 
 #[derive(Clone, Copy)]
@@ -40,12 +43,13 @@ impl DeploymentRequest {
             source: None,
             if_version: None,
             replaces_deployment: false,
-            non_marathon_fields: BTreeSet::new(),
+            is_only_for_named_app: false,
+            newest_field: None,
         }
     }
 
-    /// Sets the [`NON_MARATHON_FIELDS`] that its apps leave out to null. Otherwise the masters would keep their
-    /// stored values. Also collects those that are set in `self.non_marathon_fields`.
+    /// Sets the [`kept_fields`] that its apps leave out to null. Otherwise the masters would keep their
+    /// stored values. Also sets `self.newest_field`.
     pub(super) fn set_omitted_non_marathon_fields_to_null(&mut self) {
         let root_kind = if self.path.starts_with("/v2/groups") {
             DefinitionKind::Group
@@ -71,11 +75,13 @@ impl DeploymentRequest {
                     // A definition with `versionInfo` was copied from `/v2/apps`, which omits these fields.
                     // Their absence then does not ask for their removal.
                     let is_complete_definition = !app.contains_key("versionInfo");
-                    for field in NON_MARATHON_FIELDS {
-                        if app.get(field).is_some_and(is_set) {
-                            self.non_marathon_fields.insert(field);
+                    for field in kept_fields() {
+                        if app.get(field.name).is_some_and(is_set) {
+                            self.newest_field = self
+                                .newest_field
+                                .max(Some((field.feature_level, field.name)));
                         } else if is_complete_definition {
-                            app.entry(field).or_insert(Value::Null);
+                            app.entry(field.name).or_insert(Value::Null);
                         }
                     }
                 }
@@ -84,18 +90,18 @@ impl DeploymentRequest {
         }
     }
 
-    /// Whether the request cancels a deployment in progress and rolls it back.
+    /// Whether it is a rollback whose apps and versions the masters choose.
     pub(super) fn is_undo(&self) -> bool {
-        self.path.starts_with("/v2/deployments/")
+        self.path.starts_with("/v2/deployments/") || self.path.starts_with(ROLLBACK_PATH)
     }
 
-    /// The query parameter `force`, given `--force`. It is never true for an undo, because the masters would then end
+    /// The query parameter `force` with its `&`, given `--force`. An undo has none, because the masters would then end
     /// the deployment without rolling it back.
     pub(super) fn force_parameter(&self, force: bool) -> String {
-        format!(
-            "force={}",
-            (force || self.replaces_deployment) && !self.is_undo()
-        )
+        match self.is_undo() {
+            true => String::new(),
+            false => format!("&force={}", force || self.replaces_deployment),
+        }
     }
 
     pub(super) fn is_for_one_app(&self) -> bool {
@@ -104,7 +110,7 @@ impl DeploymentRequest {
 
     /// Whether it is a removal or a rollback, or replaces a group, which deletes the apps that it leaves out.
     pub(super) fn may_delete(&self) -> bool {
-        self.method == Method::DELETE || self.path.starts_with("/v2/groups")
+        self.method == Method::DELETE || self.is_undo() || self.path.starts_with("/v2/groups")
     }
 
     /// Whether it changes only a count.
@@ -122,7 +128,7 @@ impl DeploymentRequest {
     pub(super) fn covers_app(&self, app: &str) -> bool {
         let ids: Vec<&str> = match self.body.as_array() {
             Some(apps) => apps.iter().filter_map(|it| it["id"].as_str()).collect(),
-            None => ["/v2/apps/", "/v2/groups/"]
+            None => ["/v2/apps/", "/v2/groups/", ROLLBACK_PATH]
                 .into_iter()
                 .filter_map(|kind| self.path.strip_prefix(kind))
                 .collect(),
@@ -149,6 +155,6 @@ mod tests {
         request.set_omitted_non_marathon_fields_to_null();
         assert_eq!(request.body[0].get("files"), Some(&Value::Null));
         assert_eq!(request.body[1], apps[1]);
-        assert_eq!(request.non_marathon_fields, BTreeSet::from(["canary"]));
+        assert_eq!(request.newest_field, Some((17, "canary")));
     }
 }

@@ -20,7 +20,7 @@ use super::app::App;
 use crate::commands::tasks::logs;
 use crate::commands::{ClusterFlags, request};
 
-/// The error for a version that is halted, or whose `beforeDeploy` has failed.
+/// The error for a version that is halted, whose `beforeDeploy` has failed, or that matches no agent.
 #[derive(Debug, thiserror::Error)]
 #[error("{app} is not deployed: {cause}")]
 pub(super) struct GateFailure {
@@ -74,17 +74,17 @@ impl App {
     /// Whether its canary serves, and no timer will promote it.
     pub(super) fn awaits_promotion(&self) -> bool {
         self.condition.gate == Some(RolloutGate::CanaryServing)
-            && self
-                .canary
-                .as_ref()
-                .is_some_and(|it| it.promote_after_seconds.is_none())
+            && self.canary.as_ref().is_some_and(|it| {
+                it.promote_after_seconds.is_none() || self.condition.needs_promotion
+            })
     }
 
     pub(super) fn has_failed_gate(&self) -> bool {
-        matches!(
-            self.condition.gate,
-            Some(RolloutGate::BeforeDeployFailed | RolloutGate::Halted)
-        )
+        self.condition.failure.is_some()
+            || matches!(
+                self.condition.gate,
+                Some(RolloutGate::BeforeDeployFailed | RolloutGate::Halted)
+            )
     }
 
     pub(super) fn check_gate(&self) -> Result<(), GateFailure> {
@@ -92,7 +92,11 @@ impl App {
         if !self.has_failed_gate() {
             return Ok(());
         }
-        let mut cause = condition.obstacle.clone().unwrap_or_default();
+        let mut cause = condition
+            .obstacle
+            .clone()
+            .or_else(|| condition.failure.clone())
+            .unwrap_or_default();
         if condition.rollback_version.is_some() && self.labels.contains_key(ROLLBACK_AFTER_LABEL) {
             cause += "; its label asks the masters for a rollback";
         }

@@ -12,6 +12,7 @@ mod file;
 mod gate;
 mod list;
 pub(super) mod logs;
+mod order;
 mod parts;
 mod progress;
 mod progress_printer;
@@ -59,7 +60,7 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         file: file::ServiceFileFlags,
         /// Refuse if the app is no longer at this version, such as `v3`, which `plan` prints. For a file with one app.
-        #[arg(long, value_name = "VERSION", value_parser = |it: &str| it.trim_start_matches('v').parse::<u32>())]
+        #[arg(long, value_name = "VERSION", value_parser = version_number)]
         if_version: Option<u32>,
         /// Change nothing, and do what `plan` does.
         #[arg(long, conflicts_with = "if_version")]
@@ -133,21 +134,27 @@ pub(crate) enum ServiceCommand {
     Promote {
         /// Id of the app.
         app: String,
+        /// Promote only this version, such as `v7`: the one that was tested.
+        #[arg(long, value_name = "VERSION", value_parser = version_number)]
+        if_version: Option<u32>,
         #[command(flatten)]
         flags: DeployFlags,
     },
-    /// Undo the deployment in progress, or, if there is none, return to the last version that differs, a stable one first.
+    /// Undo the deployment in progress, or, if there is none, return to the previous stable version.
     ///
-    /// During `beforeDeploy` or a canary, only this app returns to its old version.
+    /// Other apps with volumes keep their versions. During `beforeDeploy` or a canary, only this app returns.
     #[command(mut_arg("force", |it| it.help(
         "With --to, cancel a deployment of the app that is in progress. Without --to, that deployment is always undone"
     )))]
     Rollback {
         /// Id of the app.
         app: String,
-        /// Roll back to this version instead, by its number, such as `v3`, or its time.
+        /// Roll back to this version instead, by its number, such as `v3`, by its time, or `previous`.
         #[arg(long, value_name = "VERSION")]
         to: Option<String>,
+        /// Leave the other apps of the deployment alone, except those that wait for this one.
+        #[arg(long, conflicts_with = "to")]
+        only: bool,
         #[command(flatten)]
         confirmation: ConfirmationFlags,
         #[command(flatten)]
@@ -223,6 +230,11 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
     })
 }
 
+/// Reads `v3` or `3`.
+fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
+    text.trim_start_matches('v').parse()
+}
+
 async fn execute(command: &ServiceCommand) -> anyhow::Result<()> {
     match command {
         ServiceCommand::List {
@@ -267,7 +279,11 @@ async fn execute(command: &ServiceCommand) -> anyhow::Result<()> {
             let change = DeploymentRequest::new(Method::PATCH, app_path(app), body);
             deploy(&[change], flags, "deployed").await
         }
-        ServiceCommand::Promote { app, flags } => deploy::promote(app, flags).await,
+        ServiceCommand::Promote {
+            app,
+            if_version,
+            flags,
+        } => deploy::promote(app, *if_version, flags).await,
         ServiceCommand::Restart { app, flags } => {
             let change =
                 DeploymentRequest::new(Method::POST, app_path(app) + "/restart", Value::Null);
@@ -288,11 +304,12 @@ async fn execute(command: &ServiceCommand) -> anyhow::Result<()> {
         ServiceCommand::Rollback {
             app,
             to,
+            only,
             confirmation,
             flags,
         } => {
             let api = MarathonClient::connect(&flags.common.masters).await?;
-            let changes = [rollback_request(&api, app, to.clone()).await?];
+            let changes = [rollback_request(&api, app, to.clone(), *only, *confirmation).await?];
             deletions::confirm(&changes, Some(app), flags, *confirmation).await?;
             deploy(&changes, flags, "deployed").await
         }

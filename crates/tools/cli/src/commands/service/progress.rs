@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use regency_api::short_id;
 use regency_services::Action;
 use regency_services::view::bodies::{DeploymentAction, DeploymentResult, DeploymentStatus};
@@ -20,6 +20,15 @@ use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::print_to_stderr;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a command waits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Until {
+    /// The deployments of its apps have ended.
+    Ended,
+    /// In addition, each app that it has applied serves.
+    Serving,
+}
 
 /// A command's request and the deployment that it has started.
 ///
@@ -36,7 +45,7 @@ impl DeploymentWatcher<'_> {
     ///
     /// For example, if a user applies a file again while its `/web` is still being upgraded, `/web` does not change,
     /// but the command waits for that upgrade too.
-    pub(super) async fn wait_for_completion(&self) -> anyhow::Result<Standstill> {
+    pub(super) async fn wait_for_completion(&self, until: Until) -> anyhow::Result<Standstill> {
         let mut standstill = Standstill::default();
         // Remember the earlier deployments on which the unchanged apps rely. Otherwise one that fails while another
         // is being followed would go unnoticed, because the masters list only running deployments.
@@ -64,7 +73,43 @@ impl DeploymentWatcher<'_> {
         {
             self.ensure_not_abandoned(ended_id).await?;
         }
+        if until == Until::Serving
+            && standstill.is_empty()
+            && self.change.method == http::Method::PUT
+        {
+            self.wait_until_serving().await?;
+        }
         Ok(standstill)
+    }
+
+    /// Waits until each app of `change` serves in its newest version. An unchanged app has no deployment that would
+    /// show its outage.
+    async fn wait_until_serving(&self) -> anyhow::Result<()> {
+        let id = self.change.path.strip_prefix("/v2/apps/").unwrap_or("/");
+        let path = format!("/v2/apps?embed=apps.condition&id={id}");
+        let mut announced = BTreeSet::new();
+        loop {
+            let mut apps: Vec<App> = self.api.get(&path, "/apps").await?;
+            apps.retain(|app| self.change.covers_app(&app.id) && app.is_down());
+            if apps.is_empty() {
+                return Ok(());
+            }
+            for app in apps {
+                app.check_gate()?;
+                let text = with_cluster_flag(format!(
+                    "no instance of this version of {0} serves; see 'regency service status {0}'",
+                    app.id
+                ));
+                ensure!(
+                    !app.is_failing() && app.condition.unsupported.is_none(),
+                    text
+                );
+                if announced.insert(app.id) {
+                    print_to_stderr(format!("waiting, since {text}"))?;
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Polls the deployment `id`, which is `own_deployment` or an earlier one, until it ends or is at a standstill.
@@ -74,7 +119,16 @@ impl DeploymentWatcher<'_> {
         loop {
             let deployment = self.api.deployment(id).await?;
             match deployment.result.as_deref() {
-                Some("succeeded") => return Ok(Standstill::default()),
+                Some("succeeded") => {
+                    let is_own_release =
+                        id == self.own_deployment.deployment_id && !self.change.is_scaling();
+                    if let Some(app) = deployment.replaced_apps.first().filter(|_| is_own_release) {
+                        bail!(
+                            "{app} is not deployed: a later change has replaced this version; see 'regency service versions {app} --diff'"
+                        );
+                    }
+                    return Ok(Standstill::default());
+                }
                 Some(reason) => bail!(
                     "deployment {} did not finish: {reason}",
                     short_id::deployment(id)

@@ -133,7 +133,11 @@ fn check_not_failing(app: &App, own_deployment: &DeploymentResult<'_>) -> anyhow
 fn advice_on_failure(app: &App) -> String {
     let id = &app.id;
     let n_serving = app.condition.serving;
-    let correction = "correct it and apply it with --force";
+    // On masters that name no phase, a failed deployment keeps its lock.
+    let correction = match app.condition.phase {
+        Some(_) => "correct it and apply it again",
+        None => "correct it and apply it with --force",
+    };
     let correction_or_rollback =
         format!("{correction}, or undo it with 'regency service rollback {id}'");
     if n_serving == 0 && app.condition.rollback_version.is_none() {

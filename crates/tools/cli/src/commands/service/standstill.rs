@@ -19,6 +19,12 @@ pub(super) struct Standstill {
     pub(super) failures: BTreeSet<String>,
 }
 
+impl Standstill {
+    pub(super) fn is_empty(&self) -> bool {
+        self.paused.is_empty() && self.failures.is_empty()
+    }
+}
+
 /// One reading of the apps of a deployment.
 pub(super) struct AppStates {
     /// The apps of the deployment and the dependencies that they wait for, by id.
@@ -60,8 +66,7 @@ impl AppStates {
                 return None;
             }
         }
-        let is_blocked = !standstill.paused.is_empty() || !standstill.failures.is_empty();
-        is_blocked.then_some(standstill)
+        (!standstill.is_empty()).then_some(standstill)
     }
 
     /// Whether the new version of an app serves as far as the deployment waits for it, and no other instance is left.

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use regency_api::jobs::{Run, RunState};
+use regency_services::Action;
 use regency_services::restore::held_apps;
 use regency_state::model::Evacuation;
 use regency_workload::Unrestricted;
 
 use super::{Cpus, ONE_CPU, OUTSIDE_OWNER, Task};
 use crate::simulation::definitions::{
-    AppName, AppSpec, JobKind, JobSpec, OUTSIDE_POOL, Program, WORKFLOW_CHILD,
+    AppName, AppSpec, Footprint, JobKind, JobSpec, OUTSIDE_POOL, Program, WORKFLOW_CHILD,
 };
-use crate::simulation::machine::{Machine, Process, Workload};
+use crate::simulation::machine::{Machine, Process, Workload, volume_ids};
 use crate::simulation::world::World;
 
 /// Longer than the delay of any retry.
@@ -29,6 +30,7 @@ pub(crate) struct Demand {
     pub(crate) pool: &'static str,
     /// Of one task.
     pub(crate) cpus: Cpus,
+    pub(crate) mem: i64,
     pub(crate) n_tasks: i64,
     pub(crate) may_preempt: bool,
     /// The process that must end first, and leaves its room.
@@ -108,8 +110,14 @@ pub(crate) fn demands(world: &World) -> Vec<Demand> {
 /// It may wait for a back-off of up to a minute.
 pub(crate) fn app_demand(world: &World, name: AppName) -> Option<Demand> {
     let wanted = world.wanted(name)?;
-    if name == AppName::Db || wanted.program != Program::Serves {
+    if world.exempt_if(
+        wanted.program != Program::Serves,
+        "W4, W5: an app that never serves",
+    ) {
         return None;
+    }
+    if name == AppName::Db {
+        return idle_database(world);
     }
     let instances: Vec<_> = world.instances(name).collect();
     let is_current = |it: &Process| it.app().is_some_and(|it| it.release == wanted.release);
@@ -131,7 +139,10 @@ pub(crate) fn app_demand(world: &World, name: AppName) -> Option<Demand> {
     let is_complete =
         instances.len() == wanted.instances && instances.iter().all(|(_, it)| it.is_serving());
     let displaced = instances.iter().find(|(machine, _)| is_displaced(machine));
-    let n_old_kept = world.old_version(name).map_or(0, |old| old.instances);
+    // An old instance that must move gets its slot first.
+    let n_old_kept = world
+        .old_version(name)
+        .map_or(0, |old| old.instances + usize::from(displaced.is_some()));
     let has_slot = instances.len().max(current.len() + n_old_kept) < wanted.existing_max();
     let is_missing = current.len() < wanted.instances;
     let predecessor = match (is_missing, has_slot, displaced) {
@@ -150,11 +161,53 @@ pub(crate) fn app_demand(world: &World, name: AppName) -> Option<Demand> {
         origin: Origin::App(wanted),
         pool: wanted.pool,
         cpus: ONE_CPU,
+        mem: wanted.footprint.mem,
         n_tasks: 1,
         may_preempt: is_missing && predecessor.is_none(),
         predecessor,
         taken_hosts: wanted.is_unique_per_host.then(|| taken_hosts.collect()),
         progress: instances.iter().map(|(_, it)| it.pid).sum(),
+    })
+}
+
+/// An instance of the database that returns to its volume. The agent of that volume may be out of use.
+pub(crate) fn idle_database(world: &World) -> Option<Demand> {
+    let wanted = world
+        .wanted(AppName::Db)
+        .filter(|it| it.program == Program::Serves)?;
+    let instances: Vec<_> = world.instances(AppName::Db).map(|(_, it)| it).collect();
+    let is_current = |it: &&Process| it.app().is_some_and(|it| it.release == wanted.release);
+    if world.gate(AppName::Db).is_some() || !instances.iter().all(is_current) {
+        return None;
+    }
+    let demand = missing_instance(world, wanted, |_| true)?;
+    let agents = world.masters.state.agents();
+    let volumes: Vec<_> = agents
+        .flat_map(|agent| volume_ids(&agent.checkpointed).map(|id| (&agent.spec.hostname, id)))
+        .collect();
+    let created = world.service(AppName::Db)?.definition()?.created;
+    let has_one_past = !world.is_restored() && world.first_database == Some(created);
+    let is_plain = has_one_past && volumes.len() == wanted.instances;
+    if world.exempt_if(
+        !is_plain,
+        "W4, W5: a database with new, spare or inherited volumes",
+    ) {
+        return None;
+    }
+    let is_used = |id| instances.iter().any(|it| it.volume.as_ref() == Some(id));
+    let is_idle_on = |name: &String| {
+        volumes
+            .iter()
+            .any(|(host, id)| *host == name && !is_used(*id))
+    };
+    let hosts = world
+        .masters
+        .state
+        .agents()
+        .map(|it| it.spec.hostname.clone());
+    Some(Demand {
+        taken_hosts: Some(hosts.filter(|it| !is_idle_on(it)).collect()),
+        ..demand
     })
 }
 
@@ -202,6 +255,7 @@ fn missing_instance(
         origin: Origin::App(app),
         pool: app.pool,
         cpus: app.millicpus(),
+        mem: app.footprint.mem,
         n_tasks: 1,
         may_preempt: true,
         predecessor: None,
@@ -214,27 +268,44 @@ fn missing_instance(
 /// Whether none of its instances is unreachable or being killed.
 fn is_steady(world: &World, name: AppName) -> bool {
     let mut stored = world.stored_instances(name);
-    stored.all(|it| it.is_charged() && it.kill.is_none())
-        && world
+    let is_unreachable = world.stored_instances(name).any(|it| !it.is_charged())
+        || world
             .instances(name)
-            .all(|(machine, it)| world.is_attached(machine) && it.signalled.is_none())
+            .any(|(machine, _)| !world.is_attached(machine));
+    !world.exempt_if(
+        is_unreachable,
+        "W4, W5: an app with an unreachable instance",
+    ) && stored.all(|it| it.kill.is_none())
+        && world.instances(name).all(|(_, it)| it.signalled.is_none())
 }
 
-/// Whether it may wait for an operator, or for an earlier step of its deployment.
+/// Whether it may wait for an operator, or with its scaling for an earlier step of its deployment.
 fn is_held(world: &World, name: AppName) -> bool {
     let apps = &world.masters.apps;
     let deployments = apps.deployments(&Unrestricted);
     let mut changes = deployments.iter().flat_map(|it| &it.changes);
-    changes.any(|it| it.app.as_str() == name.path() && it.step > 0)
-        || held_apps(apps).iter().any(|it| it.as_str() == name.path())
+    let is_scaled_later = changes
+        .any(|it| it.app.as_str() == name.path() && it.step > 0 && it.action == Action::Scale);
+    let is_held = held_apps(apps).iter().any(|it| it.as_str() == name.path());
+    world.exempt_if(
+        is_scaled_later,
+        "W4, W5: an app that is scaled in a later step",
+    ) || world.exempt_if(is_held, "W4, W5: an app that is held after a restore")
 }
 
 fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
     let is_open = matches!(run.state, RunState::Waiting | RunState::Running);
-    if !is_open || run.indexes.waiting == 0 || world.is_restored() {
+    let is_from_backup =
+        run.due_ms.unwrap_or(run.created_ms).min(run.created_ms) <= world.last_restore.0;
+    if !is_open
+        || run.indexes.waiting == 0
+        || world.exempt_if(is_from_backup, "W4, W5: a run of a restored backup")
+    {
         return None;
     }
-    let spec = definition(world, run).filter(|it| it.kind != JobKind::Broken)?;
+    let spec = definition(world, run);
+    world.exempt_if(spec.is_none(), "W4, W5: a run whose version is ambiguous");
+    let spec = spec.filter(|it| it.kind != JobKind::Broken)?;
     let is_gang = spec.kind == JobKind::Gang;
     let is_blocked_by = |other: &Run| match other.id == run.id {
         true => run.dependencies.contains(&other.job) && other.state != RunState::Succeeded,
@@ -253,8 +324,10 @@ fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
     if backs_off
         || all.iter().any(is_blocked_by)
         || (is_gang && run.indexes.running > 0)
-        || spec.bid.is_some()
-        || spec.second_pool.is_some()
+        || world.exempt_if(
+            spec.bid.is_some() || spec.second_pool.is_some(),
+            "W4, W5: a run with a bid or two pools",
+        )
     {
         return None;
     }
@@ -273,6 +346,7 @@ fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
         },
         pool: spec.pool.unwrap_or("*"),
         cpus: spec.cpus.cast_signed() * ONE_CPU,
+        mem: spec.footprint.mem,
         n_tasks: if is_gang {
             run.indexes.waiting.into()
         } else {
@@ -291,7 +365,7 @@ fn definition(world: &World, run: &Run) -> Option<JobSpec> {
         let is_child = it.kind == JobKind::Workflow && run.job == WORKFLOW_CHILD;
         (is_child || it.id() == run.job) && it.priority == u64::from(run.priority)
     });
-    let needs = |it: JobSpec| (it.cpus, it.pool, it.is_preemptible);
+    let needs = |it: JobSpec| (it.cpus, it.footprint.mem, it.pool, it.is_preemptible);
     let first = versions.next()?;
     versions
         .all(|it| needs(it) == needs(first))
@@ -304,6 +378,7 @@ fn outside_demand(world: &World) -> Option<Demand> {
         owner: OUTSIDE_OWNER.to_owned(),
         origin: Origin::Outside,
         pool: OUTSIDE_POOL,
+        mem: Footprint::SMALL.mem,
         cpus: ONE_CPU,
         n_tasks: 1,
         may_preempt: true,

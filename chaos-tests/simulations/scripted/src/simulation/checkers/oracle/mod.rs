@@ -1,16 +1,16 @@
-//! The oracle of W4 and W5: the cpus of a cluster, and the rules of `docs/capacity/pools.md` as plain sums. Cpus are the only
-//! scarce resource. Where the planner has a choice the oracle finds an obstacle, so what it places must run.
+//! The oracle of W4 and W5: the cpus of a cluster, and the rules of `docs/capacity/pools.md` as plain sums. Memory is scarce only
+//! on single agents. Where the planner has a choice the oracle finds an obstacle, so what it places must run.
 
 mod demands;
 mod preemption;
-mod snapshot;
+pub(super) mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-pub(super) use demands::{Demand, Origin, app_demand, demands};
+pub(super) use demands::{Demand, Origin, app_demand, demands, idle_database};
 
-use crate::simulation::machine::Workload;
+use crate::simulation::machine::{MEM, Workload};
 
 /// Thousandths of a cpu.
 pub(super) type Cpus = i64;
@@ -41,12 +41,13 @@ pub(super) struct Pool {
     pub(super) lends: bool,
 }
 
-/// Cpus of one agent that count for one pool.
+/// Resources of one agent that count for one pool.
 #[derive(Debug, Clone)]
 pub(super) struct Allocation {
     pub(super) host: String,
     pub(super) pool: String,
     pub(super) cpus: Cpus,
+    pub(super) mem: i64,
 }
 
 /// A living process. Its allocation lacks what it uses of a reservation.
@@ -100,8 +101,14 @@ impl Cluster {
 
     pub(super) fn has_agents_for(&self, demand: &Demand) -> bool {
         let n_slots = |host: &String| {
-            let claimed = self.foreign_claims(demand).filter(|it| it.host == *host);
-            let n = (self.free_on(host) - sum(claimed)).max(0) / demand.cpus;
+            let claimed = || self.foreign_claims(demand).filter(|it| it.host == *host);
+            let taken = self
+                .allocations()
+                .filter(|it| it.host == *host)
+                .chain(claimed());
+            let by_mem = (MEM - taken.map(|it| it.mem).sum::<i64>()) / demand.mem;
+            let by_cpus = (self.free_on(host) - sum(claimed())) / demand.cpus;
+            let n = by_cpus.min(by_mem).max(0);
             match &demand.taken_hosts {
                 Some(hosts) if hosts.contains(host) => 0,
                 Some(_) => n.min(1),

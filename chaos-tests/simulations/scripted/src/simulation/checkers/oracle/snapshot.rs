@@ -3,11 +3,12 @@
 use regency_jobs::RunKey;
 use regency_resources::Resources;
 use regency_state::model::{Agent, RoleConfig};
-use regency_types::AgentId;
+use regency_state::{Command, State};
+use regency_types::{AgentId, FrameworkId};
 use regency_workload::framework;
 use regency_workload::restore;
 
-use super::{Allocation, Claim, Cluster, Cpus, OUTSIDE_OWNER, Pool, Task};
+use super::{Allocation, Claim, Cluster, OUTSIDE_OWNER, Pool, Task};
 use crate::simulation::definitions::OUTSIDE_POOL;
 use crate::simulation::machine::{Machine, Process, Workload};
 use crate::simulation::world::World;
@@ -15,6 +16,19 @@ use crate::simulation::world::World;
 impl Cluster {
     /// `None` while the masters cannot know what the machines run, or an agent is open only to some work.
     pub(crate) fn read(world: &World) -> Option<Self> {
+        let mut agents = world.masters.state.agents();
+        let is_partly_open = agents.any(|it| it.is_active() && it.evacuation.is_some());
+        if world.exempt_if(
+            is_partly_open,
+            "W4 order and W5: an agent awaits its maintenance",
+        ) {
+            return None;
+        }
+        Self::read_open_agents(world)
+    }
+
+    /// Without the agents that await their maintenance. What fits here fits in the whole cluster.
+    pub(crate) fn read_open_agents(world: &World) -> Option<Self> {
         let state = &world.masters.state;
         let registered = || state.agents().filter(|it| it.is_registered());
         let attached = || world.processes().filter(|(it, _)| world.is_attached(it));
@@ -25,46 +39,29 @@ impl Cluster {
                     .agent(machine)
                     .is_none_or(|it| is_unfit(it) == machine.is_sick())
             })
-            && registered().all(|it| {
-                world.masters.leader.attached.contains(&it.id)
-                    && !it.awaits_inventory
-                    && (it.deactivated || it.evacuation.is_none())
-            })
+            && registered()
+                .all(|it| world.masters.leader.attached.contains(&it.id) && !it.awaits_inventory)
             && attached().all(|(_, it)| world.task(it).is_some_and(|it| it.is_charged()))
             && attached().count() == state.tasks().filter(|it| it.is_charged()).count();
         if !is_known {
             return None;
         }
-        let allocation = |agent: &AgentId, pool: &str, cpus: Cpus| {
-            Some(Allocation {
-                host: state.agent(agent)?.spec.hostname.clone(),
-                pool: pool.to_owned(),
-                cpus,
-            })
-        };
+        let allocation =
+            |agent: &AgentId, pool: &str, amounts| allocation(state, agent, pool, amounts);
         let reservations = registered().flat_map(|agent| {
             let cpus = agent.total.entries().iter();
             cpus.filter_map(|it| {
                 let (_, amount) = it.scalar_sum().filter(|(name, _)| *name == "cpus")?;
-                allocation(&agent.id, it.key.reserved_role()?, amount.0)
-            })
-        });
-        let claims = state.claims().flat_map(|claim| {
-            claim.parts.iter().filter_map(|(agent, part)| {
-                Some(Claim {
-                    owner: claim.owner.clone(),
-                    is_assured: claim.is_assured,
-                    allocation: allocation(agent, &claim.role, unreserved_cpus(&part.resources))?,
-                })
+                allocation(&agent.id, it.key.reserved_role()?, [amount.0, 0])
             })
         });
         let offers = state
             .offers()
             .filter(|it| !framework::is_builtin_id(it.framework.as_str()))
-            .filter_map(|it| allocation(&it.agent, &it.role, unreserved_cpus(&it.resources)));
+            .filter_map(|it| allocation(&it.agent, &it.role, unreserved(&it.resources)));
         Some(Self {
             agents: registered()
-                .filter(|it| !it.deactivated && !is_unfit(it))
+                .filter(|it| it.is_active() && it.evacuation.is_none() && !is_unfit(it))
                 .map(|it| (it.spec.hostname.clone(), it.total.scalar("cpus").0))
                 .collect(),
             pools: state
@@ -75,19 +72,65 @@ impl Cluster {
                 .map(|(machine, it)| task(world, machine, it))
                 .collect(),
             reservations: reservations.collect(),
-            claims: claims.collect(),
+            claims: claims(state).collect(),
             offers: offers.filter(|it| it.cpus > 0).collect(),
         })
     }
+}
+
+fn allocation(
+    state: &State,
+    agent: &AgentId,
+    pool: &str,
+    [cpus, mem]: [i64; 2],
+) -> Option<Allocation> {
+    Some(Allocation {
+        host: state.agent(agent)?.spec.hostname.clone(),
+        pool: pool.to_owned(),
+        cpus,
+        mem,
+    })
+}
+
+pub(crate) fn claims(state: &State) -> impl Iterator<Item = Claim> {
+    state.claims().flat_map(move |claim| {
+        claim.parts.iter().filter_map(move |(agent, part)| {
+            Some(Claim {
+                owner: claim.owner.clone(),
+                is_assured: claim.is_assured,
+                allocation: allocation(state, agent, &claim.role, unreserved(&part.resources))?,
+            })
+        })
+    })
+}
+
+/// What a command offers to the service engine.
+pub(crate) fn app_offers(state: &State, command: &Command) -> Vec<Allocation> {
+    let Command::IssueOffers(issue) = command else {
+        return Vec::new();
+    };
+    let plans = issue.plans.iter();
+    plans
+        .filter(|it| {
+            it.framework
+                .as_str()
+                .starts_with(FrameworkId::SERVICES_PREFIX)
+        })
+        .filter_map(|it| allocation(state, &it.agent, &it.role, unreserved(&it.resources)))
+        .collect()
 }
 
 fn is_unfit(agent: &Agent) -> bool {
     agent.spec.faults().next().is_some()
 }
 
-fn unreserved_cpus(resources: &Resources) -> Cpus {
+/// Its cpus and its memory.
+fn unreserved(resources: &Resources) -> [i64; 2] {
     let unreserved = resources.filter(|it| it.key.reserved_role().is_none());
-    unreserved.scalar("cpus").0
+    [
+        unreserved.scalar("cpus").0,
+        unreserved.scalar("mem").0 / 1000,
+    ]
 }
 
 fn pool(world: &World, config: &RoleConfig) -> Pool {
@@ -112,6 +155,7 @@ fn task(world: &World, machine: &Machine, process: &Process) -> Task {
         }
         Workload::Outside => OUTSIDE_OWNER.to_owned(),
     };
+    let [cpus, mem] = unreserved(&process.spec.resources);
     Task {
         pid: process.pid,
         owner,
@@ -119,7 +163,8 @@ fn task(world: &World, machine: &Machine, process: &Process) -> Task {
         allocation: Allocation {
             host: machine.name.clone(),
             pool: process.role.clone(),
-            cpus: unreserved_cpus(&process.spec.resources),
+            cpus,
+            mem,
         },
         has_min_run_time: process.started.0 + min_run_time.0 <= world.wall.0,
         is_orphan: RunKey::from_task_id(process.spec.task.as_str())

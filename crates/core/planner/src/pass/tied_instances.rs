@@ -1,5 +1,5 @@
-//! Apps that run one instance on every agent. Their instances can go nowhere else, so they launch
-//! before any other work has a turn. Each app has its own *lane*, an entry in the queue of the pass.
+//! Instances that are tied to an agent: by their data, or because their app runs on every agent. They can go nowhere
+//! else, so they launch before any other work has a turn. Each app has its own *lane*, an entry in the queue of the pass.
 
 use super::Pass;
 use super::launch::LaunchResult;
@@ -8,9 +8,9 @@ use crate::cluster::{PoolName, QuotaConsumer};
 use crate::demand::NewAgentDemand;
 
 impl<'a> Pass<'_, 'a> {
-    /// Launches the instances of such apps wherever there is room now. An instance without room waits for its ordinary
+    /// Launches such instances wherever there is room now. An instance without room waits for its ordinary
     /// turn, in which it may reserve room or preempt jobs.
-    pub(super) fn launch_on_every_agent(&mut self) {
+    pub(super) fn launch_tied_instances(&mut self) {
         for lane_index in 0..self.queue.lanes.len() {
             while let Some(role) = self.role_of_missing_instance(lane_index)
                 && self.decisions.n_launches < super::LAUNCHES_MAX
@@ -25,17 +25,17 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    /// The role in which a lane launches, if it is an app on every agent that lacks an instance.
+    /// The role in which a lane launches, if it lacks a tied instance.
     fn role_of_missing_instance(&self, lane_index: LaneIndex) -> Option<&'a str> {
         let lane = &self.queue.lanes[lane_index];
         let demand = lane.current_demand.as_ref()?;
-        if !demand.is_for_every_agent || demand.count == 0 {
+        if demand.n_tied_to_agents.min(demand.count) == 0 {
             return None;
         }
         lane.open_roles.first().map(|open_role| open_role.role)
     }
 
-    /// Keeps room for such an app on an agent so new that no instance has been requested for it yet.
+    /// Keeps room for an app with `everyAgent` on an agent so new that no instance has been requested for it yet.
     pub(super) fn withhold_on_new_agent(&mut self, demand: &NewAgentDemand<'a>) {
         let Some(node_index) = self.cluster.usable_node_index_of(demand.agent) else {
             return;
@@ -47,8 +47,8 @@ impl<'a> Pass<'_, 'a> {
             .withhold_from_offers(demand.role, demand.agent, &demand.resources);
     }
 
-    pub(super) fn is_for_every_agent(&self, lane_index: LaneIndex) -> bool {
+    pub(super) fn has_tied_instances(&self, lane_index: LaneIndex) -> bool {
         let demand = self.queue.lanes[lane_index].current_demand.as_ref();
-        demand.is_some_and(|demand| demand.is_for_every_agent)
+        demand.is_some_and(|demand| demand.n_tied_to_agents > 0)
     }
 }

@@ -1,32 +1,27 @@
-//! The `regency service rollback` command: the choice of the request that rolls an app back.
+//! The choice of a rollback for masters up to 0.4.0, which do not make it themselves.
 //!
-//! There are two ways to roll back. A PUT of an earlier version changes only this app. A DELETE of a running
-//! deployment *undoes* that deployment: all its apps return to the versions that they had just before it.
-//!
-//! An app's *rollback version* is the earlier version that the masters recommend. A *gate* is a point at which a
-//! rollout waits: a dependency, the `beforeDeploy` job, or the canary.
-
-use std::io::Write as _;
+//! A PUT of an earlier version changes one app. A DELETE of a running deployment returns all its apps to the versions
+//! that they had just before it. An app's *rollback version* is the earlier version that the masters recommend.
 
 use anyhow::{Context as _, ensure};
 use http::Method;
-use regency_api::plan::{AppVersion, VersionOutcome};
 use regency_services::view::bodies::DeploymentStatus;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::api::{MarathonClient, app_path};
-use super::app::App;
-use super::deployment_request::DeploymentRequest;
+use super::{VersionChoice, request_for_version};
+use crate::commands::confirmation::ConfirmationFlags;
+use crate::commands::service::api::MarathonClient;
+use crate::commands::service::app::App;
+use crate::commands::service::deploy::print_warning;
+use crate::commands::service::deployment_request::DeploymentRequest;
 
-/// Builds the request that rolls an app back to the version `to`. Without one:
-///
 /// - An app at a gate, or alone in its deployment while only old instances serve, returns to its rollback version.
 /// - Any other deployment in progress is undone as a whole.
 /// - Without a deployment, the app returns to its rollback version, or else to the previous one.
 pub(super) async fn rollback_request(
     api: &MarathonClient,
     app: &str,
-    to: Option<String>,
+    confirmation: ConfirmationFlags,
 ) -> anyhow::Result<DeploymentRequest> {
     // `app` is the id as the user typed it, but deployments list absolute ids, such as `/web`. That form is built
     // here because the app cannot be fetched while its removal is in progress.
@@ -36,22 +31,48 @@ pub(super) async fn rollback_request(
         .await?
         .into_iter()
         .find(|it| it.affected_apps.contains(&absolute_id.as_str().into()));
-    match (to, running) {
-        (Some(version), _) => request_for_version(api, app, version, VersionChoice::Definite).await,
-        (None, Some(running)) => request_during_deployment(api, app, &absolute_id, &running).await,
-        (None, None) => {
-            let version = guess_version(api, app).await?;
-            request_for_version(api, app, version, VersionChoice::Guessed).await
-        }
+    let Some(running) = running else {
+        let version = guess_version(api, app).await?;
+        return request_for_version(api, app, version, VersionChoice::Guessed).await;
+    };
+    let request = request_during_deployment(api, app, &absolute_id, &running).await?;
+    if request.is_undo() {
+        let others = running
+            .affected_apps
+            .iter()
+            .filter(|id| **id != absolute_id);
+        confirm_downgrades(api, others.map(|id| &**id).collect(), confirmation).await?;
     }
+    Ok(request)
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum VersionChoice {
-    /// Named by `--to`, or implied by a running deployment.
-    Definite,
-    /// Refused if that version has failed before.
-    Guessed,
+/// Warns of the apps with volumes that the masters would return to older versions too.
+async fn confirm_downgrades(
+    api: &MarathonClient,
+    others: Vec<&str>,
+    confirmation: ConfirmationFlags,
+) -> anyhow::Result<()> {
+    if others.is_empty() {
+        return Ok(());
+    }
+    let apps: Vec<Value> = api.get("/v2/apps", "/apps").await?;
+    let has_volumes = |app: &&Value| {
+        let mut volumes = app["container"]["volumes"].as_array().into_iter().flatten();
+        volumes.any(|it| it["persistent"].is_object())
+    };
+    let ids = apps
+        .iter()
+        .filter(has_volumes)
+        .filter_map(|it| it["id"].as_str());
+    let ids: Vec<_> = ids.filter(|id| others.contains(id)).collect();
+    if ids.is_empty() {
+        return Ok(());
+    }
+    print_warning(&format!(
+        "these masters also start the older version of {} on its volumes; --to with --force changes one app",
+        ids.join(", ")
+    ))?;
+    confirmation.confirm("Continue?")
 }
 
 async fn guess_version(api: &MarathonClient, app: &str) -> anyhow::Result<String> {
@@ -126,47 +147,6 @@ async fn rollback_version_if_only_old_serve(
 fn undo_request(running: &DeploymentStatus<'_>) -> DeploymentRequest {
     let path = format!("/v2/deployments/{}", running.id);
     DeploymentRequest::new(Method::DELETE, path, Value::Null)
-}
-
-/// Prints the version that the app returns to, and builds its PUT. `version` is a timestamp or a number such as `v3`.
-async fn request_for_version(
-    api: &MarathonClient,
-    app: &str,
-    version: String,
-    choice: VersionChoice,
-) -> anyhow::Result<DeploymentRequest> {
-    let history = match api.app(app).await {
-        Ok(app) => api.history(&app).await?,
-        // The app may have been removed, so the error is ignored. If it has another cause, the rollback request
-        // itself will fail later.
-        Err(_) => Vec::new(),
-    };
-    let is_number_without_prefix = version.parse::<u32>().is_ok();
-    ensure!(
-        !is_number_without_prefix,
-        "--to takes a time, or a number such as v{version}; see 'regency service versions {app} --diff'"
-    );
-    let number = version.strip_prefix('v').and_then(|it| it.parse().ok());
-    let target = history
-        .iter()
-        .find(|it| it.version == version || Some(it.number) == number);
-    // A number can only be resolved through the history. A timestamp that is not listed there is left to the masters.
-    let has_timestamp = target.is_some() || number.is_none();
-    ensure!(
-        has_timestamp,
-        "{app} has no version {version}; see 'regency service versions {app} --diff'"
-    );
-    let name = target.map_or_else(|| version.clone(), AppVersion::name);
-    let has_failed = target.is_some_and(|it| it.outcome == Some(VersionOutcome::Failed));
-    let needs_explicit_choice = choice == VersionChoice::Guessed && has_failed;
-    ensure!(
-        !needs_explicit_choice,
-        "no other version of {app} was stable; to return to {name} anyway, use --to"
-    );
-    writeln!(std::io::stderr(), "returning to version {name}")?;
-    let timestamp = target.map_or(version, |entry| entry.version.clone());
-    let body = json!({"version": timestamp});
-    Ok(DeploymentRequest::new(Method::PUT, app_path(app), body))
 }
 
 fn removes_app(deployment: &DeploymentStatus<'_>, absolute_id: &str) -> bool {
