@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::Duration;
 
 use nix::libc;
 use nix::sys::signal::Signal;
@@ -88,6 +89,25 @@ pub(super) fn close_stdin() {
     if let Ok(null) = File::open("/dev/null") {
         let _ = nix::unistd::dup2_stdin(&null);
     }
+}
+
+/// Makes the shim kill its command `delay` after the first SIGTERM, as if the agent had ordered that.
+///
+/// # Errors
+/// Any I/O error.
+pub(super) fn kill_after_sigterm(delay: Option<Duration>) -> io::Result<()> {
+    let Some(delay) = delay else {
+        return Ok(());
+    };
+    let mut terminate = signal(SignalKind::terminate())?;
+    regency_runtime::spawn(async move {
+        terminate.recv().await;
+        tokio::time::sleep(delay).await;
+        if let Err(error) = nix::sys::signal::raise(DESTROY_SIGNAL) {
+            super::output::log_line(&format!("cannot kill the command after its grace: {error}"));
+        }
+    });
+    Ok(())
 }
 
 /// The signal handlers of a shim.

@@ -44,6 +44,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         .build()?;
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
+        handshake::kill_after_sigterm(spec.kill_after)?;
         let may_run =
             handshake::report_ready_and_wait_for_go(folder, &mut socket, &mut signals).await?;
         if !may_run {

@@ -93,8 +93,8 @@ async fn begin_rollouts(client: &Client, signal: &str) {
                 .await;
             assert_eq!(shown["app"]["condition"]["gate"].as_str(), gate, "{id}");
         }
-        // Two apps have an instance of each release, and the deleted one still stops.
-        assert_eq!(tasks(client).await.len(), APPS.len() + 3);
+        // Two apps have an instance of each release.
+        assert_eq!(tasks(client).await.len(), APPS.len() + 2);
     })
     .await;
 }
@@ -126,6 +126,7 @@ async fn rollouts_in_each_phase_restart_nothing_and_end_as_without_the_upgrade()
             for leader in [id, id % 3 + 1] {
                 upgrade.lead(leader).await;
                 assert_eq!(tasks(&client).await, before, "led by {leader}");
+                client.until_contains("/v2/deployments", "/deleting").await;
             }
         }
 

@@ -112,7 +112,7 @@ async fn commands_end_at_a_gate_and_lead_past_it() {
     assert!(output.contains(r#""paused":["/web"]"#), "{output}");
     let other_version = ["promote", "web", "--if-version", "v2"];
     let error = project.run("service", &other_version).await.unwrap_err();
-    assert!(error.contains("is v4, not v2"), "{error}");
+    assert!(error.contains("has replaced v2"), "{error}");
     let operator = Operator::for_masters([project.cluster.masters()[0].clone()]);
     let promotion = operator.regency("service", &["promote", "web"]).await;
     assert!(promotion.status.success(), "{promotion:?}");

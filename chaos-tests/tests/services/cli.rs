@@ -1,9 +1,9 @@
 //! Tests of `regency service`: stalled deployments, rollbacks and failed upgrades. The test with ACLs is in
 //! `tests/access`.
 
-use regency_chaos_tests::cluster::Cluster;
+use regency_chaos_tests::cluster::{Cluster, Member, is_running};
 use regency_chaos_tests::operator::{Operator, text};
-use regency_testkit::wait::{eventually, until_true};
+use regency_testkit::wait::{eventually, until, until_true};
 use serde_json::json;
 
 use crate::services::client::{Client, app};
@@ -131,4 +131,60 @@ async fn a_broken_upgrade_fails_with_its_stderr_and_shows_in_the_status_and_on_t
         matches!(warnings[..], [it] if it.contains("only settings such as the count")),
         "{said}"
     );
+}
+
+#[tokio::test]
+async fn an_instance_that_ignores_sigterm_is_killed_although_its_agent_has_ended() {
+    let mut cluster = Cluster::start(&["--masters=1", "--timing=wan", "--agents=1"]).await;
+    let client = Client::new(&cluster.masters()[0]);
+    let file = cluster.dir().join("pid");
+    let cmd = format!(
+        "trap 'echo $$ > {}' TERM; while :; do sleep 0.1; done",
+        file.display()
+    );
+    let web = app(json!({"cmd": cmd, "taskKillGracePeriodSeconds": 3}));
+    client.deploy("PUT /v2/apps/web", web).await;
+    client.ok("DELETE /v2/apps/web", json!(null)).await;
+    let pid = until("it gets its signal", || async {
+        std::fs::read_to_string(&file).ok()?.trim().parse().ok()
+    })
+    .await;
+    cluster.kill(Member::Agent(1)).await;
+    until_true("its shim kills it", || !is_running(pid)).await;
+}
+
+#[tokio::test]
+async fn apply_fails_for_an_unchanged_app_that_is_down_also_beside_a_canary() {
+    let cluster = one_master().await;
+    let client = Client::new(&cluster.masters()[0]);
+    let file = cluster.dir().join("apps.json").display().to_string();
+    let broken = cluster.dir().join("broken");
+    let write = |release: &str| {
+        let worker = format!("while ! test -f {}; do sleep 0.1; done", broken.display());
+        let apps = json!([
+            app(json!({"id": "worker", "cmd": worker})),
+            app(json!({"id": "web", "env": {"RELEASE": release}, "canary": {}})),
+        ]);
+        std::fs::write(&file, apps.to_string()).unwrap();
+    };
+    write("1");
+    service(&cluster, &["apply", &file], true).await;
+    std::fs::write(&broken, "").unwrap();
+    client
+        .until_contains("/regency/problems", "/worker keeps failing")
+        .await;
+    write("2");
+    let said = service(&cluster, &["apply", &file], false).await;
+    assert!(
+        said.contains("no instance of this version of /worker serves"),
+        "{said}"
+    );
+    // A scaling is no release.
+    service(&cluster, &["scale", "web", "2"], true).await;
+    service(
+        &cluster,
+        &["promote", "web", "--if-version", "v2", "--detach"],
+        true,
+    )
+    .await;
 }

@@ -46,6 +46,7 @@ pub(crate) struct DockerLaunch {
     pub(crate) sandbox: PathBuf,
     /// The directory of its stdout and stderr in the sandbox, for an init step or a sidecar.
     pub(crate) output_directory: Option<PathBuf>,
+    pub(crate) kill_after: Option<Duration>,
     pub(crate) volumes: VolumePlan,
     /// The user and group ids of the sandbox's owner; `None` for the agent's user.
     pub(crate) owner: Option<(u32, u32)>,
@@ -83,6 +84,7 @@ pub(crate) async fn create(
         container,
         sandbox: launch.sandbox,
         output_directory: launch.output_directory,
+        kill_after: launch.kill_after,
         owner: launch.owner,
         output: context.output_limits,
         is_interactive: launch.arguments.is_interactive,

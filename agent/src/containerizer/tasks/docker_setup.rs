@@ -42,6 +42,7 @@ struct Workload {
     variables: Vec<(String, String)>,
     secrets: Vec<(String, String)>,
     output_directory: Option<PathBuf>,
+    kill_after: Option<std::time::Duration>,
     /// The name and value of the variable that tells a task the path of its output file, if it has one.
     output_variable: Option<(String, String)>,
 }
@@ -70,6 +71,7 @@ pub(super) fn task_setup(
         variables: environment::for_docker_task(context, agent_id, launch, &framework, &task),
         secrets: Vec::new(),
         output_directory: task_process.output_directory.clone(),
+        kill_after: task_process.kill_after(),
         output_variable: output_file::variable(&task, Path::new(arguments::SANDBOX))?,
     };
     setup(context, workload, &framework, task)
@@ -91,6 +93,7 @@ pub(super) fn executor_setup(
         sandbox,
         consumer: VolumeConsumer::Docker,
         output_directory: None,
+        kill_after: None,
         output_variable: None,
         grant: grants::for_executor(executor, &info)?,
         variables: environment::for_docker_executor(context, agent_id, id, executor),
@@ -150,6 +153,7 @@ fn setup(
         arguments,
         sandbox: workload.sandbox.clone(),
         output_directory: workload.output_directory,
+        kill_after: workload.kill_after,
         volumes: volumes.clone(),
         owner,
     };
@@ -261,5 +265,6 @@ pub(super) fn check_spec(
         confinement: Confinement::default(),
         output: context.output_limits,
         output_directory: None,
+        kill_after: None,
     })
 }

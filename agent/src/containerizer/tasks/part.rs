@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use prost::Message as _;
 use regency_agent_core::{ContainerId, DurableState, Launch, LaunchId, Task};
@@ -22,6 +23,9 @@ use crate::containerizer::docker::arguments::{SANDBOX, is_docker};
 use crate::containerizer::docker::gateway::UPSTREAM_HOST_MARK;
 use crate::containerizer::launcher::command::SpecError;
 use crate::store::work_dir::Paths;
+
+/// Leaves the kill to an agent that runs, and is well within the masters' margin for an unreported end.
+const SHIM_KILL_DELAY: Duration = Duration::from_secs(5);
 
 /// A member of a task.
 #[derive(Debug, Clone, Copy)]
@@ -111,6 +115,14 @@ impl TaskProcess {
                 r#type: container_info::Type::Mesos as i32,
                 ..Default::default()
             })
+    }
+
+    /// The time after SIGTERM at which its shim kills it, in case the agent has ended in between. The masters rely on that
+    /// when they replace an instance or an attempt. Outside frameworks get none, since their kills may name a longer grace.
+    pub(super) fn kill_after(&self) -> Option<Duration> {
+        let grace = Duration::from_millis(self.launch.kill_grace.0);
+        let is_built_in = self.launch.id.key.framework.is_builtin();
+        is_built_in.then(|| grace.saturating_add(SHIM_KILL_DELAY))
     }
 
     /// Replaces `${NAME}` if the task asks for that.

@@ -166,6 +166,7 @@ fn command_spec(
         confinement,
         output: context.output_limits,
         output_directory: task_process.output_directory.clone(),
+        kill_after: task_process.kill_after(),
     })
 }
 
@@ -286,6 +287,7 @@ pub(super) fn executor_setup(
         confinement,
         output: context.output_limits,
         output_directory: None,
+        kill_after: None,
     };
     let runnable = Runnable::Command(spec, grant);
     Ok(TaskSetup {

@@ -46,6 +46,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         .build()?;
     runtime.block_on(async {
         let mut signals = Signals::listen()?;
+        handshake::kill_after_sigterm(spec.kill_after)?;
         let outputs = Outputs::for_docker(&spec)?;
         let may_run =
             handshake::report_ready_and_wait_for_go(folder, &mut socket, &mut signals).await?;

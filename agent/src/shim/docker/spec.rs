@@ -2,6 +2,7 @@
 //! follows its rules of compatibility.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +36,9 @@ pub(crate) struct DockerSpec {
     /// For an init step or a sidecar: the directory of `stdout` and `stderr`, relative to the sandbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) output_directory: Option<PathBuf>,
+    /// The time from SIGTERM until the shim kills the command by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) kill_after: Option<Duration>,
     /// User and group that these files belong to; absent: those of the agent.
     pub(crate) owner: Option<(u32, u32)>,
     /// The size limits of the container's output.

@@ -2,6 +2,7 @@
 //! first line.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +58,9 @@ pub(crate) struct CommandSpec {
     /// For an init step or a sidecar: the directory of `stdout` and `stderr`, relative to the sandbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) output_directory: Option<PathBuf>,
+    /// The time from SIGTERM until the shim kills the command by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) kill_after: Option<Duration>,
     /// User and group to run it as; absent: those of the agent.
     pub(crate) owner: Option<(u32, u32)>,
     #[serde(default)]

@@ -141,8 +141,12 @@ fn may_undo_stale_change(catalog: &Catalog, deployment: &Deployment) -> bool {
             let service = catalog.services.get(&change.app);
             service.is_some_and(|it| it.is_under_restore_review())
         };
+        let target = catalog
+            .service(&change.app)
+            .and_then(|it| it.rollback_version());
         // A user has applied the app anew since the restore, which makes the backup's version outdated.
-        let would_return_to_backup = change.undo_would_return_to_backup(catalog);
+        let would_return_to_backup =
+            change.would_return_to_backup(catalog, change.before.and(target));
         would_return_to_backup || is_deletion_from_backup || is_being_compared_with_agents()
     };
     // Until the agents have reported what they run, any app may be newer than the backup.

@@ -74,6 +74,7 @@ impl Docker {
             container: "c1".to_owned(),
             sandbox: self.path().to_owned(),
             output_directory: None,
+            kill_after: None,
             owner: None,
             is_interactive: false,
             output: crate::shim::protocol::spec::OutputLimits::default(),

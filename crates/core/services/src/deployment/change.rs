@@ -48,14 +48,16 @@ pub enum Action {
 
 impl AppChange {
     /// Whether the cluster was restored from a backup, a user has since applied the app's whole definition, and
-    /// `before` is older than that. A rollback would then bring back the backup's outdated definition or, if `before`
-    /// is `None`, delete the app.
-    pub(crate) fn undo_would_return_to_backup(&self, catalog: &Catalog) -> bool {
+    /// `target` is older than that. A rollback would then bring back the backup's outdated definition or, without a
+    /// target, delete the app.
+    pub(crate) fn would_return_to_backup(
+        &self,
+        catalog: &Catalog,
+        target: Option<Version>,
+    ) -> bool {
         let definition = catalog.definition(&self.app);
-        let Some(reapplied) = definition.and_then(|it| it.confirmed_after_restore) else {
-            return false;
-        };
-        self.before.is_none_or(|before| before < reapplied)
+        let reapplied = definition.and_then(|it| it.confirmed_after_restore);
+        reapplied.is_some_and(|it| target < Some(it))
     }
 
     /// Whether the app is as it should be. Instances on unreachable agents hold nothing up.

@@ -60,7 +60,11 @@ impl WaitingApps {
             let Some(service) = catalog.service(id) else {
                 continue;
             };
-            let Some(definition) = service.definition() else {
+            let launched = match service.rollout.is_blocked() {
+                true => service.definition_behind_gate(),
+                false => service.definition(),
+            };
+            let Some(definition) = launched else {
                 continue;
             };
             // The shape is what an instance needs of an agent: resources, constraints, ports and volumes. With

@@ -7,7 +7,7 @@
 
 use super::draft::Draft;
 use crate::app::App;
-use crate::{Definition, Deployment, Error, PathId, RunAs, Service};
+use crate::{AppChange, Definition, Error, PathId, RunAs, Service};
 
 impl Draft<'_> {
     /// Checks that the caller may run apps with this identity. `None` requires the rights of an administrator.
@@ -111,10 +111,13 @@ impl Draft<'_> {
         is_enforced.then(|| top.with_underscores())
     }
 
-    /// Checks that the caller may stop all apps of a deployment, since its end concerns them all.
-    pub(super) fn authorize_ending(&self, deployment: &Deployment) -> Result<(), Error> {
-        deployment
-            .run_as(self.catalog)
+    /// Checks that the caller may stop the apps of these changes, which the end of their deployment concerns.
+    pub(super) fn authorize_ending<'c>(
+        &self,
+        changes: impl Iterator<Item = &'c AppChange>,
+    ) -> Result<(), Error> {
+        changes
+            .filter_map(|change| self.catalog.services.get(&change.app)?.run_as())
             .try_for_each(|app| self.authorize(Some(&app.for_stopping())))
     }
 }

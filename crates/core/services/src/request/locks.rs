@@ -96,6 +96,8 @@ impl<'a> Draft<'a> {
             .running_deployments()
             .flat_map(Deployment::successors);
         if !leaves_waiting_apps && !awaited.any(|id| *id == deployment.id) {
+            // Apps that are done or were taken over lose nothing, and may belong to another team.
+            self.authorize_ending(deployment.own_changes().filter(|it| !it.is_done(catalog)))?;
             return Ok(LockAction::Supersede);
         }
         if unfinished
@@ -104,7 +106,7 @@ impl<'a> Draft<'a> {
             .filter(is_named)
             .any(|it| !is_stalled(it) && !is_at_gate(it))
         {
-            self.authorize_ending(deployment)?;
+            self.authorize_ending(unfinished.iter().copied())?;
         }
         Ok(LockAction::TakeOver)
     }

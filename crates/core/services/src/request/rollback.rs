@@ -13,7 +13,9 @@ impl<'a> Draft<'a> {
     pub(super) fn cancel(&mut self, id: &str) -> Result<(), Error> {
         // `self.deployment` records this request itself. Clients see no new deployment for a cancellation.
         self.deployment.is_exposed_to_clients = false;
-        self.abandon_deployment(self.running_deployment(id)?, "canceled".to_owned())
+        let deployment = self.running_deployment(id)?;
+        self.authorize_ending(deployment.changes.iter())?;
+        self.abandon_deployment(deployment, "canceled".to_owned())
     }
 
     /// Marathon's rollback: each app of the deployment returns to the version that it had just before.
@@ -91,13 +93,8 @@ impl<'a> Draft<'a> {
 
     /// Returns one app to the target of its rollback, or deletes it if its deployment has created it.
     fn take_back(&mut self, service: &Service, is_named: bool) -> Result<(), Error> {
-        if let Some(change) = &service.change {
-            if change.before.is_none() {
-                return self.undo_change(change);
-            }
-            if !service.rollout.is_gated() {
-                self.refuse_return_to_backup(change)?;
-            }
+        if let Some(creation) = service.change.as_ref().filter(|it| it.before.is_none()) {
+            return self.undo_change(creation);
         }
         let Some(release) = service.rollback_release() else {
             return Ok(());
@@ -105,6 +102,12 @@ impl<'a> Draft<'a> {
         let target = service.version(release.version);
         let target = target.ok_or_else(|| Error::unknown("Version", release.version))?;
         let in_force = service.published_version();
+        // The version behind a gate runs already.
+        let is_in_force =
+            service.rollout.is_gated() && in_force.is_some_and(|it| it.config == target.config);
+        if let Some(change) = service.change.as_ref().filter(|_| !is_in_force) {
+            self.refuse_return_to_backup(change, Some(target.version))?;
+        }
         let downgrades_data = target.app.has_persistent_volumes()
             && in_force.is_some_and(|it| !it.has_settings_of(target));
         if downgrades_data && !is_named {
@@ -129,6 +132,7 @@ impl<'a> Draft<'a> {
             "rolled back by deployment {}",
             short_id::deployment(&self.deployment.id)
         );
+        self.authorize_ending(deployment.changes.iter())?;
         self.abandon_deployment(deployment, reason)?;
         for change in deployment.own_changes() {
             undo(self, change)?;
@@ -139,8 +143,12 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    fn refuse_return_to_backup(&self, change: &AppChange) -> Result<(), Error> {
-        if change.undo_would_return_to_backup(self.catalog) {
+    fn refuse_return_to_backup(
+        &self,
+        change: &AppChange,
+        target: Option<Version>,
+    ) -> Result<(), Error> {
+        if change.would_return_to_backup(self.catalog, target) {
             return Err(Error::Conflict(format!(
                 "undoing this deployment would return {} to the restored backup, which may be older than its data; \
                  remove an app, or change it with force, such as by 'regency service rollback APP --to VERSION --force'",
@@ -151,7 +159,7 @@ impl<'a> Draft<'a> {
     }
 
     fn undo_change(&mut self, change: &AppChange) -> Result<(), Error> {
-        self.refuse_return_to_backup(change)?;
+        self.refuse_return_to_backup(change, change.before)?;
         let Some(version) = change.before else {
             // The deployment created this app.
             return self.delete(&change.app);
@@ -219,7 +227,6 @@ impl<'a> Draft<'a> {
         deployment: &'a Deployment,
         reason: String,
     ) -> Result<(), Error> {
-        self.authorize_ending(deployment)?;
         let reason = self.auto_rollback_reason.map_or(reason, str::to_owned);
         self.abandoned_deployments
             .insert(&deployment.id, (deployment, reason));

@@ -22,7 +22,7 @@ impl Service {
         if rollout.has_candidate() {
             let in_force = rollout
                 .fallback()
-                .filter(|_| rollout.is_at_gate())
+                .filter(|it| rollout.is_at_gate() && (it.has_served || rollout.stable.is_none()))
                 .map(|it| Release {
                     version: it.version,
                     instances: it.instances,

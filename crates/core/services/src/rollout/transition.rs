@@ -313,7 +313,9 @@ impl Transition<'_> {
     /// After the last gate, a fallback stays until an instance of the candidate has served. One that the restored
     /// backup lacks may have.
     fn needs(&self, fallback: &Fallback, new: &App) -> bool {
+        let config = |version| self.service.version(version).map(|it| it.config);
         self.service.counts().up_to_date == 0
+            && config(fallback.version) != self.service.definition().map(|it| it.config)
             && !self.new_instances().any(|it| it.task.is_adopted())
             && self.outlasts_gates(fallback, new)
     }

@@ -77,11 +77,13 @@ impl Catalog {
 impl Service {
     /// Its newest version, if that is still being deployed.
     pub(crate) fn unfinished_version(&self, catalog: &Catalog) -> Option<Version> {
-        let is_unfinished = match &self.change {
-            Some(change) => !change.has_reached_goal(catalog),
-            None if self.rollout.is_at_gate() => true,
-            None => self.rollout.has_candidate() && !self.has_wanted_instances(catalog),
-        };
+        // A scaling down may be done although nothing of the candidate serves.
+        let is_unfinished = self.rollout.is_at_gate()
+            || (self.rollout.has_candidate() && !self.has_wanted_instances(catalog))
+            || self
+                .change
+                .as_ref()
+                .is_some_and(|it| !it.has_reached_goal(catalog));
         self.definition()
             .map(|it| it.version)
             .filter(|_| is_unfinished)

@@ -334,3 +334,28 @@ fn a_batch_releases_only_the_held_apps_that_it_has_writes_for() {
     assert!(released_apps(&cluster.catalog, &writes[..1]).is_empty());
     assert_eq!(released_apps(&cluster.catalog, &writes[1..]), [id("web")]);
 }
+
+#[test]
+fn no_rollback_returns_to_the_backup_however_many_commits_fail() {
+    let labels = json!({"REGENCY_ROLLBACK_AFTER_SECONDS": "60"});
+    let release =
+        |cmd: &str, cpus: u32| database(json!({"cmd": cmd, "cpus": cpus, "labels": labels}));
+    let mut cluster = restored(Some(release("1", 1)), &release("2", 1));
+    for cmd in ["3", "4"] {
+        let request = Request::UpdateApp(id("web"), release(cmd, 1_000), UpdateMode::Replace);
+        cluster.submit(&request, true).unwrap();
+        cluster.pass(120_000);
+        let wall = WallTime(cluster.now.0);
+        assert_eq!(
+            regency_services::auto_rollback::due(&cluster.catalog, cluster.now, wall).count(),
+            0
+        );
+        let rollback =
+            Request::RollBackApp(id("web"), regency_services::request::RollbackScope::Usual);
+        assert_eq!(
+            cluster.submit(&rollback, false).unwrap_err().status(),
+            409,
+            "{cmd}"
+        );
+    }
+}

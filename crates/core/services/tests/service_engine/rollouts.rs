@@ -2,6 +2,7 @@
 
 use regency_jobs::request::AppJobs;
 use regency_scripted::job_engine;
+use regency_services::request::RollbackScope;
 use regency_services::view::bodies::RolloutGate;
 use regency_services::{auto_rollback, before_deploy};
 use regency_wire::v1::TaskInfo;
@@ -468,4 +469,58 @@ fn the_old_version_is_launched_only_if_the_author_of_the_newest_may_run_it() {
         commands(&cluster, "web"),
         ["new", "serve", "serve", "serve"]
     );
+}
+
+#[test]
+fn a_team_may_change_its_halted_app_although_the_commit_had_an_app_of_another() {
+    let mut cluster = Fixture::new(&["a"]);
+    let commit = |cmd: &str, cpus: u32| {
+        let api = app(json!({"id": "api", "cmd": cmd, "cpus": cpus}));
+        let web = app(json!({"id": "web", "cmd": cmd, "user": "bob", "dependencies": ["/api"]}));
+        Request::UpdateApps(json!([api, web]), UpdateMode::Replace)
+    };
+    for request in [
+        commit("old", 1),
+        commit("new", 1_000),
+        Request::DeleteApp(id("api")),
+    ] {
+        cluster.submit(&request, true).unwrap();
+        cluster.settle();
+    }
+    assert_eq!(gate(&cluster), Some(RolloutGate::Halted));
+    cluster.put("api", app(json!({})));
+    let context = regency_services::request::Context {
+        rights: &Bob,
+        ..regency_scripted::service_engine::context(cluster.now, WallTime(cluster.now.0))
+    };
+    let rollback = Request::RollBackApp(id("web"), RollbackScope::Usual);
+    cluster.submit_with(&rollback, context).unwrap();
+    assert_eq!(gate(&cluster), None);
+}
+
+#[test]
+fn a_rollback_at_a_gate_passes_over_a_candidate_that_never_served() {
+    let mut cluster = Fixture::new(&["a"]);
+    let stable = cluster
+        .put("web", super::volumes::database(json!({})))
+        .version;
+    cluster.settle();
+    cluster.put("web", json!({"cmd": "crashes"}));
+    for end in [TaskState::Killed, TaskState::Failed] {
+        cluster.pass(5_000);
+        let task = cluster
+            .state
+            .tasks()
+            .find(|it| !it.is_terminal())
+            .unwrap()
+            .clone();
+        cluster.report(&task, end, None);
+        cluster.run();
+    }
+    cluster.put(
+        "web",
+        json!({"cmd": "next", "beforeDeploy": {"cmd": "migrate"}}),
+    );
+    let web = cluster.catalog.service(&id("web")).unwrap();
+    assert_eq!(web.rollback_version(), Some(stable));
 }

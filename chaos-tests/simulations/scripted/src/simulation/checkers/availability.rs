@@ -112,8 +112,8 @@ fn serving_min(world: &World, app: AppSpec, machine: &Machine, victim: &Process)
             .agents()
             .filter(|it| it.is_active() && it.evacuation.is_none());
         let full = open.filter(|agent| {
-            let free = agent.total.scalar("cpus") - agent.allocated.scalar("cpus");
-            free.0 < app.millicpus()
+            let free = |name| (agent.total.scalar(name) - agent.allocated.scalar(name)).0;
+            (free("cpus") < app.millicpus() || free("mem") < app.footprint.mem * 1000)
                 && world
                     .stored_instances(app.name)
                     .all(|it| it.agent != agent.id)

@@ -23,6 +23,10 @@ pub(super) struct DataChecker {
     /// The last time at which each volume had a process that was not being killed.
     last_write: BTreeMap<String, WallTime>,
     last_tick: WallTime,
+    /// The volumes with which each release last served whole. A rollback may return to them.
+    by_release: BTreeMap<u64, BTreeSet<String>>,
+    /// The release of the process that has started last.
+    last_release: Option<u64>,
     /// The count of the app when the launch of each task was decided.
     wanted_at_launch: BTreeMap<String, usize>,
     /// Whether a backup was restored, and no order has followed.
@@ -147,6 +151,18 @@ impl DataChecker {
             .wanted(AppName::Db)
             .is_some_and(|it| it.instances == users.len());
         if is_complete {
+            let release = users.first().and_then(|(_, it)| it.app());
+            if let Some(app) = world
+                .wanted(AppName::Db)
+                .filter(|it| Some(it.release) == release.map(|it| it.release))
+            {
+                let volumes = users
+                    .iter()
+                    .filter_map(|(_, it)| it.volume.clone())
+                    .collect();
+                self.by_release.retain(|_, it| it.is_subset(&volumes));
+                self.by_release.insert(app.release, volumes);
+            }
             self.last_use.extend(
                 users
                     .iter()
@@ -176,6 +192,12 @@ impl DataChecker {
             .filter(|(id, time)| Some(**time) > own && !self.named.contains(*id))
             .map(|(id, _)| id.clone())
             .collect();
+        let release = process.app().map(|it| it.release);
+        let is_return = std::mem::replace(&mut self.last_release, release) != release;
+        let former = release.and_then(|it| self.by_release.get(&it));
+        if is_return && former.is_some_and(|it| it.contains(id)) {
+            return Ok(());
+        }
         // An app that grows needs further volumes.
         if newer.len() < self.wanted_at_launch[process.spec.task.as_str()].max(1)
             && !newer.contains(id)

@@ -116,11 +116,6 @@ fn check(
     else {
         return Ok(0);
     };
-    // The room that is kept is that of the instance, even if its successor needs more.
-    let instances = before.tasks.iter().filter(|it| it.owner == demand.owner);
-    demand.mem = instances
-        .map(|it| it.allocation.mem)
-        .fold(demand.mem, i64::min);
     demand.n_tasks = n_lost as i64;
     let is_rival = |task: &Task| {
         task.owner != demand.owner && before.tasks.iter().all(|it| it.pid != task.pid)
@@ -129,10 +124,27 @@ fn check(
     alternative.claims.retain(|it| it.is_assured);
     let assured = before.claims.iter().filter(|it| it.is_assured);
     alternative.claims.extend(assured.cloned());
+    // The room that is kept is that of the instance, even if its successor needs more.
+    let instances = before.tasks.iter().filter(|it| it.owner == demand.owner);
+    let smaller: Vec<_> = instances
+        .map(|it| &it.allocation)
+        .filter(|it| it.mem < demand.mem)
+        .collect();
+    if !smaller.is_empty() {
+        let other_hosts = after
+            .agents
+            .keys()
+            .filter(|host| smaller.iter().all(|it| it.host != **host));
+        demand
+            .taken_hosts
+            .get_or_insert_default()
+            .extend(other_hosts.cloned());
+    }
     if !alternative.fits(&demand) {
         return Ok(0);
     }
     world.count("W4: a successor waits with room");
+    demand.mem = smaller.iter().map(|it| it.mem).fold(demand.mem, i64::min);
     let mut unclaimed = after.clone();
     unclaimed.claims.clear();
     let has_room = unclaimed.has_agents_for(&demand) && unclaimed.is_within_limit(&demand);

@@ -11,7 +11,7 @@ use regency_types::WallTime;
 use regency_workload::{Unrestricted, framework};
 
 use super::checkpoint::Checkpoint;
-use super::oracle::{Allocation, Claim, Cluster, Demand, Origin, Task, demands, snapshot};
+use super::oracle::{Claim, Cluster, Demand, Origin, Task, demands, snapshot};
 use super::{Checker, Event, require};
 use crate::CheckResult;
 use crate::simulation::definitions::AppName;
@@ -30,11 +30,9 @@ pub(super) struct RankingChecker {
     has_outside_offer: bool,
     /// The waiting claims that runs have had in this tick, by owner and host. Smaller work may start beside them.
     run_claims: BTreeMap<(String, String), Claim>,
-    /// What apps were offered in this tick. That is more than they take if a smaller version has just been applied.
-    app_offers: Vec<Allocation>,
     last_failures: BTreeMap<AppName, WallTime>,
-    /// The wanted instances of each app at the end of the last tick.
-    counts: BTreeMap<PathId, u32>,
+    /// The wanted instances of each app, and the memory of one, at the end of the last tick.
+    sizes: BTreeMap<PathId, (u32, f64)>,
 }
 
 impl Checker for RankingChecker {
@@ -47,8 +45,6 @@ impl Checker for RankingChecker {
                     .filter(|it| !it.is_assured && !it.owner.starts_with("app "));
                 self.run_claims
                     .extend(waiting.map(|it| ((it.owner.clone(), it.allocation.host.clone()), it)));
-                self.app_offers
-                    .extend(snapshot::app_offers(&world.masters.state, command));
                 self.has_outside_offer |= matches!(command, Command::IssueOffers(it)
                     if it.plans.iter().any(|it| !framework::is_builtin_id(it.framework.as_str())));
                 let processes = world.machines.iter().flat_map(|it| &it.processes);
@@ -61,7 +57,6 @@ impl Checker for RankingChecker {
                 self.has_entries = false;
                 self.has_outside_offer = false;
                 self.run_claims.clear();
-                self.app_offers.clear();
                 return result;
             }
             _ => {}
@@ -76,18 +71,15 @@ impl RankingChecker {
         let checkpoint = has_rivals.then(|| Checkpoint::read(world)).flatten();
         let current = checkpoint.map(|it| (it, demands(world)));
         let previous = std::mem::replace(&mut self.previous, current);
-        // The planner hears of a lower count from the service engine, one round after its commit.
-        let has_lower_count = self.update_counts(world);
+        // The planner hears of a smaller demand from the service engine, one round after its commit.
+        let has_shrunk = self.update_sizes(world);
         if let (Some((before, waited)), Some((after, waiting))) = (previous, &self.previous)
             && !waiting.is_empty()
             && !world.exempt_if(
                 !after.follows(&before),
                 "W4: the order, across a change of leader or agents",
             )
-            && !world.exempt_if(
-                has_lower_count,
-                "W4: the order, when the count of an app falls",
-            )
+            && !world.exempt_if(has_shrunk, "W4: the order, when an app shrinks")
         {
             for demand in waiting.iter().filter(|it| waited.contains(it)) {
                 self.check(world, &before.cluster, &after.cluster, demand)?;
@@ -97,14 +89,14 @@ impl RankingChecker {
     }
 
     /// Returns whether an app wants fewer instances than before.
-    fn update_counts(&mut self, world: &World) -> bool {
-        let mut has_lower_count = false;
+    fn update_sizes(&mut self, world: &World) -> bool {
+        let mut has_shrunk = false;
         for (_, definition) in world.masters.apps.apps(&Unrestricted) {
             let app = &definition.app;
-            let before = self.counts.insert(app.id.clone(), app.instances);
-            has_lower_count |= before.is_some_and(|count| count > app.instances);
+            let before = self.sizes.insert(app.id.clone(), (app.instances, app.mem));
+            has_shrunk |= before.is_some_and(|(count, mem)| count > app.instances || mem > app.mem);
         }
-        has_lower_count
+        has_shrunk
     }
 
     fn check(
@@ -165,15 +157,6 @@ impl RankingChecker {
         };
         world.count("W4: lower-ranked work starts while other work waits");
         let mut alternative = after.without(has_passed);
-        let is_instance = |it: &&mut Task| is_new(it) && matches!(it.workload, Workload::App(_));
-        for instance in alternative.tasks.iter_mut().filter(is_instance) {
-            let used = &mut instance.allocation;
-            let offers = self
-                .app_offers
-                .iter()
-                .filter(|it| it.host == used.host && it.cpus == used.cpus);
-            used.mem = offers.map(|it| it.mem).fold(used.mem, i64::max);
-        }
         let has_ended = |owner: &String| after.claims.iter().all(|it| it.owner != *owner);
         let ended_claims = before.claims.iter().filter(|it| has_ended(&it.owner));
         let is_interim = |it: &&Claim| {

@@ -23,6 +23,8 @@ pub(super) struct RestoreChecker {
     in_use: BTreeSet<String>,
     /// The processes that ran on a machine when it was drained. A reactivation takes no kill back.
     drained: BTreeSet<u64>,
+    /// The processes of machines whose maintenance an operator has started.
+    in_maintenance: BTreeSet<u64>,
     /// The count of each app at the last tick. A replacement that has started ahead is no growth.
     counts: BTreeMap<AppName, usize>,
 }
@@ -130,6 +132,9 @@ impl RestoreChecker {
             Order::Release => self.in_use.clear(),
             _ => {}
         }
+        if let Order::Machine(machine, MachineStep::StartMaintenance) = order {
+            self.in_maintenance.extend(machine.alive().map(|it| it.pid));
+        }
         if matches!(order, Order::Adjust | Order::Kill(_) | Order::Machine(..)) {
             self.surplus.clear();
         }
@@ -144,6 +149,9 @@ impl RestoreChecker {
                     matches!(process.workload, Workload::Job(job) if job.kind == kind)
                 }
                 Order::Release => process.app().is_some(),
+                Order::Machine(machine, MachineStep::StartMaintenance) => {
+                    machine.alive().any(|it| it.pid == process.pid)
+                }
                 _ => false,
             };
             if is_decided {
@@ -173,7 +181,11 @@ impl RestoreChecker {
             ),
             SignalCause::Maintenance => Ok(()),
             _ if machine.is_marked_gone => Ok(()),
-            SignalCause::AgentShutdown => require(false, "restore shuts an agent down", what),
+            SignalCause::AgentShutdown => require(
+                self.in_maintenance.contains(&process.pid),
+                "restore shuts an agent down",
+                what,
+            ),
             _ if process.app().is_none() => require(
                 !self.protected.contains(&process.pid),
                 "restore kills a newer task",

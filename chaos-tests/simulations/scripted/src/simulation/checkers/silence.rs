@@ -174,8 +174,16 @@ fn add_run_deviations(world: &World, all: &mut Vec<Deviation>) {
                 .iter()
                 .all(|it| !it.spec.task.as_str().contains(&run.id))
         {
+            // Its own wait begins when the last of these has ended.
+            let is_earlier = |it: &&regency_api::jobs::Run| {
+                it.job == run.job && it.due_ms.is_some() && it.due_ms < run.due_ms
+            };
+            let n_ended = runs
+                .iter()
+                .filter(|it| it.finished_ms.is_some() && is_earlier(it))
+                .count();
             let what = format!(
-                "run {} of {} is {} without a process, after {} launches",
+                "run {} of {} is {} without a process, after {} launches and {n_ended} earlier due times",
                 run.id,
                 run.job,
                 run.state.name(),

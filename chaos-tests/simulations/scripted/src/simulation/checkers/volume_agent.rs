@@ -17,8 +17,9 @@ const BACKOFF_MS: u64 = 61_000;
 
 #[derive(Default)]
 pub(super) struct VolumeAgentChecker {
-    /// At the end of the last tick, if the database waited then: the leader's term, and the processes.
-    previous: Option<(Term, BTreeSet<u64>)>,
+    /// At the end of the last tick, if the database waited then: the leader's term, the processes, and the owners of
+    /// assured claims.
+    previous: Option<(Term, BTreeSet<u64>, BTreeSet<String>)>,
     last_failure: WallTime,
 }
 
@@ -50,11 +51,12 @@ impl VolumeAgentChecker {
         let pids = || world.processes().map(|(_, it)| it.pid).collect();
         let is_log_sound =
             world.wall >= world.log_is_slow_until && world.masters.leader.in_flight.is_empty();
+        let assured = world.masters.state.claims().filter(|it| it.is_assured);
         let current = term
             .filter(|_| demand.is_some() && is_log_sound)
-            .map(|it| (it, pids()));
+            .map(|it| (it, pids(), assured.map(|it| it.owner.clone()).collect()));
         let previous = std::mem::replace(&mut self.previous, current);
-        let (Some(demand), Some((earlier_term, earlier))) = (demand, previous) else {
+        let (Some(demand), Some((earlier_term, earlier, assured))) = (demand, previous) else {
             return Ok(());
         };
         let backs_off = world.wall.0 <= self.last_failure.0 + BACKOFF_MS;
@@ -66,8 +68,15 @@ impl VolumeAgentChecker {
         let Some(Checkpoint { cluster, .. }) = Checkpoint::read(world) else {
             return Ok(());
         };
-        let is_rival =
-            |task: &Task| !earlier.contains(&task.pid) && matches!(task.workload, Workload::Job(_));
+        let is_rival = |task: &Task| {
+            !earlier.contains(&task.pid)
+                && matches!(task.workload, Workload::Job(_))
+                && !world.exempt_if(
+                    assured.contains(&task.owner),
+                    "W4: a start out of an earlier claim",
+                )
+        };
+        let is_rival = |task: &Task| is_rival(task) && !cluster.is_guaranteed(task);
         let is_passed = !cluster.fits(&demand) && cluster.without(is_rival).fits(&demand);
         require(!is_passed, "W4 database passed on its agent", || {
             format!("new attempts have taken the room of {demand}; {cluster}")

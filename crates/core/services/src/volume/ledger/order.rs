@@ -128,7 +128,8 @@ impl Service {
         // current one without having been replaced by it.
         let is_version_in_history = self.version(instance.version()).is_some();
         let config = instance.labels.config;
-        let is_abandoned = |newest: Version| config > newest || (config < newest && is_starting);
+        let is_abandoned =
+            |newest: Version| config != newest && (instance.version() > newest || is_starting);
         is_version_in_history && self.definition().is_some_and(|it| is_abandoned(it.config))
     }
 }

@@ -18,6 +18,8 @@ use crate::commands::terminal::shows_short_ids;
 pub(super) struct App {
     pub(super) id: String,
     pub(super) version: Version,
+    #[serde(default)]
+    version_info: VersionInfo,
     pub(super) instances: usize,
     #[serde(default)]
     pub(super) labels: BTreeMap<String, String>,
@@ -48,7 +50,18 @@ pub(super) struct CanaryPolicy {
     pub(super) promote_after_seconds: Option<u32>,
 }
 
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct VersionInfo {
+    last_config_change_at: Version,
+}
+
 impl App {
+    /// The version that introduced its configuration. Scaling keeps that.
+    pub(super) fn config(&self) -> Version {
+        self.version_info.last_config_change_at
+    }
+
     pub(super) fn version_name(&self) -> String {
         match self.condition.version_number {
             Some(number) if shows_short_ids() => format!("v{number}"),

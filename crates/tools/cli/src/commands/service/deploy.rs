@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use http::Method;
+use regency_services::Version;
 use regency_services::view::bodies::DeploymentResult;
 use regency_telemetry::printable;
 use serde_json::{Value, json};
@@ -73,19 +74,22 @@ pub(super) async fn deploy(
 /// Ends the canary of an app, and waits for the rest of its deployment.
 pub(super) async fn promote(
     id: &str,
-    if_version: Option<u32>,
+    if_version: Option<&str>,
     flags: &DeployFlags,
 ) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&flags.common.masters).await?;
     let app = api.app(id).await?;
-    if let Some(expected) = if_version {
-        let newest = app
-            .condition
-            .version_number
-            .context("the leader does not know --if-version; upgrade the masters")?;
+    if let Some(tested) = if_version {
+        let history = api.history(&app).await?;
+        let listed = history
+            .iter()
+            .find(|it| format!("v{}", it.number) == tested);
+        let time = listed.map_or(tested, |it| &it.version).parse::<Version>();
+        let advice = format!("see 'regency service versions {} --diff'", app.id);
+        let time = time.with_context(|| format!("{} has no version {tested}; {advice}", app.id))?;
         ensure!(
-            newest == expected,
-            "{0} is not promoted: its newest version is v{newest}, not v{expected}; see 'regency service versions {0} --diff'",
+            app.config() <= time,
+            "{} is not promoted: a later change has replaced {tested}; {advice}",
             app.id
         );
     }

@@ -134,9 +134,9 @@ pub(crate) enum ServiceCommand {
     Promote {
         /// Id of the app.
         app: String,
-        /// Promote only this version, such as `v7`: the one that was tested.
-        #[arg(long, value_name = "VERSION", value_parser = version_number)]
-        if_version: Option<u32>,
+        /// Promote only the version that was tested, by its number, such as `v7`, or by the time that `apply --json` prints.
+        #[arg(long, value_name = "VERSION")]
+        if_version: Option<String>,
         #[command(flatten)]
         flags: DeployFlags,
     },
@@ -283,7 +283,7 @@ async fn execute(command: &ServiceCommand) -> anyhow::Result<()> {
             app,
             if_version,
             flags,
-        } => deploy::promote(app, *if_version, flags).await,
+        } => deploy::promote(app, if_version.as_deref(), flags).await,
         ServiceCommand::Restart { app, flags } => {
             let change =
                 DeploymentRequest::new(Method::POST, app_path(app) + "/restart", Value::Null);

@@ -3,13 +3,13 @@
 //! A deployment can stop at a *gate*: a dependency of an app, its `beforeDeploy` job, or its canary. If only the
 //! operator can move it on from there, it is at a *standstill*, and the polling ends too.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use regency_api::short_id;
-use regency_services::Action;
 use regency_services::view::bodies::{DeploymentAction, DeploymentResult, DeploymentStatus};
+use regency_services::{Action, Version};
 
 use super::api::MarathonClient;
 use super::app::App;
@@ -37,6 +37,12 @@ pub(super) struct DeploymentWatcher<'a> {
     pub(super) api: &'a MarathonClient,
     pub(super) change: &'a DeploymentRequest,
     pub(super) own_deployment: &'a DeploymentResult<'static>,
+}
+
+fn replaced_message(app: &str) -> String {
+    format!(
+        "{app} is not deployed: a later change has replaced this version; see 'regency service versions {app} --diff'"
+    )
 }
 
 impl DeploymentWatcher<'_> {
@@ -73,28 +79,47 @@ impl DeploymentWatcher<'_> {
         {
             self.ensure_not_abandoned(ended_id).await?;
         }
-        if until == Until::Serving
-            && standstill.is_empty()
-            && self.change.method == http::Method::PUT
-        {
-            self.wait_until_serving().await?;
+        if until == Until::Serving && self.change.method == http::Method::PUT {
+            self.wait_until_serving(&standstill).await?;
         }
         Ok(standstill)
     }
 
-    /// Waits until each app of `change` serves in its newest version. An unchanged app has no deployment that would
-    /// show its outage.
-    async fn wait_until_serving(&self) -> anyhow::Result<()> {
+    /// Waits until each app of `change` serves in the configuration that it was given. An unchanged app has no deployment
+    /// that would show its outage. Those whose deployment is at a standstill are left out.
+    async fn wait_until_serving(&self, standstill: &Standstill) -> anyhow::Result<()> {
         let id = self.change.path.strip_prefix("/v2/apps/").unwrap_or("/");
         let path = format!("/v2/apps?embed=apps.condition&id={id}");
-        let mut announced = BTreeSet::new();
+        // The configuration of each app that was down at the last reading.
+        let mut awaited: Option<BTreeMap<String, Version>> = None;
         loop {
             let mut apps: Vec<App> = self.api.get(&path, "/apps").await?;
-            apps.retain(|app| self.change.covers_app(&app.id) && app.is_down());
+            for (id, config) in awaited.iter().flatten() {
+                let app = apps.iter().find(|it| it.id == *id);
+                ensure!(
+                    app.is_some_and(|it| it.config() == *config),
+                    replaced_message(id)
+                );
+            }
+            apps.retain(|app| {
+                let stands_still = !standstill.is_empty()
+                    && (app.condition.gate.is_some() || !app.deployments.is_empty());
+                let is_awaited = match &awaited {
+                    Some(awaited) => awaited.contains_key(&app.id),
+                    None => self.change.covers_app(&app.id) && !stands_still,
+                };
+                is_awaited && app.is_down()
+            });
             if apps.is_empty() {
                 return Ok(());
             }
+            let is_first_reading = awaited.is_none();
+            awaited = Some(apps.iter().map(|it| (it.id.clone(), it.config())).collect());
             for app in apps {
+                ensure!(
+                    app.config() <= self.own_deployment.version,
+                    replaced_message(&app.id)
+                );
                 app.check_gate()?;
                 let text = with_cluster_flag(format!(
                     "no instance of this version of {0} serves; see 'regency service status {0}'",
@@ -104,7 +129,7 @@ impl DeploymentWatcher<'_> {
                     !app.is_failing() && app.condition.unsupported.is_none(),
                     text
                 );
-                if announced.insert(app.id) {
+                if is_first_reading {
                     print_to_stderr(format!("waiting, since {text}"))?;
                 }
             }
@@ -123,9 +148,7 @@ impl DeploymentWatcher<'_> {
                     let is_own_release =
                         id == self.own_deployment.deployment_id && !self.change.is_scaling();
                     if let Some(app) = deployment.replaced_apps.first().filter(|_| is_own_release) {
-                        bail!(
-                            "{app} is not deployed: a later change has replaced this version; see 'regency service versions {app} --diff'"
-                        );
+                        bail!(replaced_message(app));
                     }
                     return Ok(Standstill::default());
                 }

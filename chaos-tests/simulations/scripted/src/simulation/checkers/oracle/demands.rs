@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use regency_api::jobs::{Run, RunState};
+use regency_jobs::RunKey;
 use regency_services::Action;
 use regency_services::restore::held_apps;
 use regency_state::model::Evacuation;
@@ -321,7 +322,13 @@ fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
                 .finished_ms
                 .is_some_and(|it| it + RETRY_DELAY_MS > world.wall.0)
     });
+    // The earlier run may be one that a restored backup lacks.
+    let is_other_run = |it: &Process| {
+        let key = RunKey::from_task_id(it.spec.task.as_str());
+        key.is_some_and(|(key, ..)| key.job.as_str() == run.job && key.id.as_str() != run.id)
+    };
     if backs_off
+        || (spec.kind == JobKind::Scheduled && world.processes().any(|(_, it)| is_other_run(it)))
         || all.iter().any(is_blocked_by)
         || (is_gang && run.indexes.running > 0)
         || world.exempt_if(

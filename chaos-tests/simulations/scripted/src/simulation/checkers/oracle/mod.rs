@@ -59,7 +59,7 @@ pub(super) struct Task {
     pub(super) workload: Workload,
     pub(super) allocation: Allocation,
     pub(super) has_min_run_time: bool,
-    /// Whether it belongs to a run with attempts that a restored backup lacks. Only an operator stops those.
+    /// Whether it belongs to a run of a restored backup, or one with attempts that the backup lacks. Only an operator stops those.
     pub(super) is_orphan: bool,
 }
 
@@ -125,6 +125,12 @@ impl Cluster {
 
     pub(super) fn is_within_guarantee(&self, demand: &Demand) -> bool {
         self.use_after(demand) <= self.pool(demand.pool).guarantee
+    }
+
+    /// Whether its pool is within its guarantee, which is served before all else.
+    pub(super) fn is_guaranteed(&self, task: &Task) -> bool {
+        let pool = &task.allocation.pool;
+        sum(self.allocations().filter(|it| it.pool == *pool)) <= self.pool(pool).guarantee
     }
 
     /// Whether it leaves free what the guarantees of other pools keep.

@@ -1,10 +1,11 @@
 //! The oracle's cluster, read from the machines' ledgers and the stored agents, pools, claims and offers.
 
+use regency_api::jobs::Run;
 use regency_jobs::RunKey;
 use regency_resources::Resources;
+use regency_state::State;
 use regency_state::model::{Agent, RoleConfig};
-use regency_state::{Command, State};
-use regency_types::{AgentId, FrameworkId};
+use regency_types::AgentId;
 use regency_workload::framework;
 use regency_workload::restore;
 
@@ -104,20 +105,10 @@ pub(crate) fn claims(state: &State) -> impl Iterator<Item = Claim> {
     })
 }
 
-/// What a command offers to the service engine.
-pub(crate) fn app_offers(state: &State, command: &Command) -> Vec<Allocation> {
-    let Command::IssueOffers(issue) = command else {
-        return Vec::new();
-    };
-    let plans = issue.plans.iter();
-    plans
-        .filter(|it| {
-            it.framework
-                .as_str()
-                .starts_with(FrameworkId::SERVICES_PREFIX)
-        })
-        .filter_map(|it| allocation(state, &it.agent, &it.role, unreserved(&it.resources)))
-        .collect()
+/// Whether a restored backup has the run, so that it may be held.
+fn is_of_backup(world: &World, key: &RunKey) -> bool {
+    let is_older = |it: &Run| it.id == key.id.as_str() && it.created_ms <= world.last_restore.0;
+    world.is_restored() && world.runs().iter().any(is_older)
 }
 
 fn is_unfit(agent: &Agent) -> bool {
@@ -167,7 +158,8 @@ fn task(world: &World, machine: &Machine, process: &Process) -> Task {
             mem,
         },
         has_min_run_time: process.started.0 + min_run_time.0 <= world.wall.0,
-        is_orphan: RunKey::from_task_id(process.spec.task.as_str())
-            .is_some_and(|(run, ..)| world.masters.jobs.stop_orphans(&run).is_ok()),
+        is_orphan: RunKey::from_task_id(process.spec.task.as_str()).is_some_and(|(run, ..)| {
+            is_of_backup(world, &run) || world.masters.jobs.stop_orphans(&run).is_ok()
+        }),
     }
 }

@@ -10,6 +10,7 @@ use regency_api::plan::{AppVersion, VersionOutcome};
 use serde_json::{Value, json};
 
 use super::api::{MarathonClient, app_path, encoded_id};
+use super::deploy::print_warning;
 use super::deployment_request::{DeploymentRequest, ROLLBACK_PATH};
 use crate::commands::confirmation::ConfirmationFlags;
 
@@ -26,10 +27,22 @@ pub(super) async fn rollback_request(
 ) -> anyhow::Result<DeploymentRequest> {
     if let Some(mut version) = to {
         if version == PREVIOUS {
-            let previous = api.app(app).await?.condition.previous_version;
-            version = previous.map(String::from).with_context(|| {
+            let current = api.app(app).await?;
+            version = current.condition.previous_version.map(String::from).with_context(|| {
                 format!("the masters name no previous release of {app}; see 'regency service versions {app} --diff'")
             })?;
+            let count: usize = api
+                .get(
+                    &format!("{}/versions/{version}", app_path(app)),
+                    "/instances",
+                )
+                .await?;
+            if count != current.instances && !current.every_agent {
+                print_warning(&format!(
+                    "{} returns to the {count} instance(s) of that version, from {}",
+                    current.id, current.instances
+                ))?;
+            }
         }
         return request_for_version(api, app, version, VersionChoice::Definite).await;
     }
