@@ -24,9 +24,6 @@ pub struct AppChange {
     /// Whether this change is the successor of an earlier change of the app that was not done yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_takeover: bool,
-    /// Whether its successor gave the app another configuration before this one had served.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_replaced: bool,
 }
 
 /// The action of a deployment on one app.

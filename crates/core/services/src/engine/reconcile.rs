@@ -65,7 +65,9 @@ impl<'a> Reconciler<'_, 'a> {
                     mode: Mode::Fill { generation },
                     ..
                 },
-            ) => self.roll_out_beside_fallback(&newest, &old, generation, active),
+            ) if newest.mode == Mode::Roll => {
+                self.roll_out_beside_fallback(&newest, &old, generation, active)
+            }
             Some(old) => {
                 let mut decision = self.approach_share(&newest, active);
                 let old = self.approach_share(&old, active);

@@ -50,7 +50,6 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<AppChange>, Error> {
             step: 0,
             successor: None,
             is_takeover: false,
-            is_replaced: false,
         });
     }
     let numbered = steps.into_values().enumerate();

@@ -5,7 +5,7 @@
 
 use super::Draft;
 use crate::dependencies::DependencyGraph;
-use crate::rollout::{self, Event, Wait};
+use crate::rollout::{self, Event, Phase, Wait};
 use crate::{Definition, Error, PathId, Service, Version};
 
 impl Draft<'_> {
@@ -121,7 +121,8 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Whether the request deletes an app, or returns it to an earlier configuration or to its stable settings.
+    /// Whether the request deletes an app, returns it to an earlier configuration or to its stable settings, or scales a
+    /// candidate to 0 that was to replace instances.
     fn gives_up(&self, id: &PathId) -> bool {
         let (Some(after), Some(service)) = (self.apps.get(id), self.catalog.service(id)) else {
             return false;
@@ -136,7 +137,11 @@ impl Draft<'_> {
         after.as_ref().is_none_or(|after| {
             let is_reverted =
                 stable.is_some_and(|it| it.has_settings_of(after) && !it.has_settings_of(before));
-            after.config < before.config || is_reverted
+            let is_suspended = after.config == before.config
+                && after.app.instances == 0
+                && before.app.instances > 0
+                && service.rollout.phase() == Phase::Replacing;
+            after.config < before.config || is_reverted || is_suspended
         })
     }
 
@@ -148,15 +153,19 @@ impl Draft<'_> {
         let rights = self.context.rights;
         let may_run =
             |version: &Definition| rights.is_allowed_to(rights.principal(), &version.app.run_as());
-        let is_removed = self.apps[dependency].is_none();
+        let config = self.catalog.definition(dependency).map(|it| it.config);
+        let (event, is_rolled_back) = match &self.apps[dependency] {
+            None => ("removed", false),
+            Some(after) if Some(after.config) == config => ("scaled to 0", false),
+            Some(_) => ("rolled back", true),
+        };
         if let Some(old) = service.fallback()
-            && !is_removed
+            && is_rolled_back
             && may_run(&old)
             && may_run(newest)
         {
             return self.return_to_version(&old);
         }
-        let event = if is_removed { "removed" } else { "rolled back" };
         let reason = format!("its dependency {:.100} was {event}", dependency.as_str());
         let halted = rollout::next(
             self.catalog,

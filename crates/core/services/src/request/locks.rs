@@ -12,7 +12,7 @@ use regency_types::WallTime;
 
 use super::Draft;
 use crate::rollout::Phase;
-use crate::{Action, AppChange, Catalog, Deployment, Error, Service, Status, Version};
+use crate::{AppChange, Catalog, Deployment, Error, Service, Status, Version};
 
 /// What a request does about a running deployment that has one of its apps.
 enum LockAction {
@@ -87,11 +87,12 @@ impl<'a> Draft<'a> {
                 return Ok(LockAction::Refuse);
             }
         }
-        // Apps that wait keep their deployment, by which commands follow them and their labels act.
+        // Apps that wait, or that a rollback leaves alone, keep their deployment, by which commands follow them and their labels act.
         let is_at_gate =
             |change: &AppChange| service(change).is_some_and(|it| it.rollout.is_at_gate());
-        let leaves_waiting_apps = (has_stalled_app || deployment.changes.iter().any(is_at_gate))
-            && !unfinished.iter().all(is_named);
+        let leaves_waiting_apps =
+            (self.is_rollback || has_stalled_app || deployment.changes.iter().any(is_at_gate))
+                && !unfinished.iter().all(is_named);
         let mut awaited = catalog
             .running_deployments()
             .flat_map(Deployment::successors);
@@ -126,9 +127,6 @@ impl<'a> Draft<'a> {
             if !earlier.is_done(self.catalog) {
                 change.before = inherited_target(self.catalog, earlier).or(change.before);
                 change.is_takeover = true;
-                earlier.is_replaced = change.action != Action::Scale
-                    && earlier.action != Action::Stop
-                    && needs_lock(self.catalog, earlier);
             }
             earlier.successor = Some(self.deployment.id.clone());
         }

@@ -96,7 +96,20 @@ pub(crate) fn goal(service: &Service, holds: Holds) -> Goal {
         },
         Phase::Waiting(_) | Phase::Halted(_) | Phase::Migrating(_) | Phase::Failed { .. } => (
             whole(Arc::clone(newest), Mode::Wait),
-            old.map(|it| whole(it, Mode::Roll)),
+            old.map(|it| {
+                // A version that is half rolled out must not choose which volumes stay.
+                let keeps_all = it.app.has_persistent_volumes()
+                    && !is_suspended
+                    && service.is_other_than_stable(it.config);
+                whole(
+                    it,
+                    if keeps_all {
+                        Mode::Fill { generation: 0 }
+                    } else {
+                        Mode::Roll
+                    },
+                )
+            }),
         ),
         Phase::Canary(_) => (
             share(

@@ -270,6 +270,12 @@ impl Service {
         Some(old.with_instances(fallback.instances.min(count_max)))
     }
 
+    /// Whether the app has a stable version, and that has another configuration.
+    pub(crate) fn is_other_than_stable(&self, config: Version) -> bool {
+        let stable = self.rollout.stable.and_then(|it| self.version(it.version));
+        stable.is_some_and(|it| it.config != config)
+    }
+
     /// The version that serves while the candidate is at a gate.
     pub(crate) fn definition_behind_gate(&self) -> Option<&Arc<Definition>> {
         let fallback = self.rollout.fallback()?;

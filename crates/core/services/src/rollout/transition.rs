@@ -49,6 +49,7 @@ pub(crate) fn next(
         service,
         now,
     };
+    let is_seen_serving = matches!(&event, Event::Observed { is_attached } if before.has_candidate() && step.n_seen_serving(is_attached) > 0);
     let mut candidate = before.candidate.clone();
     match (event, &mut candidate) {
         (Event::Defined(new), _) => return step.define(&new),
@@ -66,7 +67,7 @@ pub(crate) fn next(
         return before.clone();
     };
     if !candidate.has_gates() {
-        if service.counts().up_to_date > 0 && service.has_wanted_instances(catalog) {
+        if is_seen_serving && service.has_wanted_instances(catalog) {
             return steady(newest.release());
         }
         candidate.fallback = candidate.fallback.filter(|it| step.needs(it, &newest.app));
@@ -200,8 +201,11 @@ impl Transition<'_> {
         let newest = service.definition()?;
         let n_serving = service.counts().up_to_date;
         let has_replaced_all = || {
-            let mut active = service.instances().filter(|it| it.is_active());
-            service.failures().is_none() && active.all(|it| it.runs_config_of(newest))
+            let mut live = service
+                .instances
+                .values()
+                .filter(|it| it.is_live_and_reachable());
+            service.failures().is_none() && live.all(|it| it.runs_config_of(newest))
         };
         let has_proved_itself = n_serving > 0
             && !service.rollout.is_at_gate()
@@ -326,6 +330,12 @@ impl Transition<'_> {
         instances.filter(move |it| Some(it.labels.config) == config)
     }
 
+    /// The instances of the candidate that serve. The status of one whose agent is not attached may be stale.
+    fn n_seen_serving(&self, is_attached: &dyn Fn(&AgentId) -> bool) -> usize {
+        let serving = self.new_instances().filter(|it| it.is_serving());
+        serving.filter(|it| is_attached(&it.task.agent)).count()
+    }
+
     fn observe(&self, candidate: &mut Candidate, is_attached: &dyn Fn(&AgentId) -> bool) {
         let service = self.service;
         let Some(newest) = service.definition() else {
@@ -382,11 +392,7 @@ impl Transition<'_> {
             && n_staying > settings.instances as usize;
         let n_wanted = app.n_canaries() as usize;
         let are_serving = n_wanted > 0 && self.service.counts().up_to_date >= n_wanted;
-        // The status of an instance whose agent is not attached may be stale.
-        let n_confirmed = self
-            .new_instances()
-            .filter(|it| it.is_serving() && is_attached(&it.task.agent))
-            .count();
+        let n_confirmed = self.n_seen_serving(is_attached);
         let timer = canary.serving_since.zip(settings.promote_after_seconds);
         let is_due = timer.is_some_and(|(since, seconds)| {
             self.now.since(since) >= DurationMs::from_secs(seconds.into())

@@ -77,9 +77,11 @@ impl Catalog {
 impl Service {
     /// Its newest version, if that is still being deployed.
     pub(crate) fn unfinished_version(&self, catalog: &Catalog) -> Option<Version> {
-        // A scaling down may be done although nothing of the candidate serves.
+        // A candidate that needs no instance never becomes stable. A scaling down may be done although nothing serves.
+        let may_become_stable =
+            || self.counts().up_to_date > 0 || !self.has_wanted_instances(catalog);
         let is_unfinished = self.rollout.is_at_gate()
-            || (self.rollout.has_candidate() && !self.has_wanted_instances(catalog))
+            || (self.rollout.has_candidate() && may_become_stable())
             || self
                 .change
                 .as_ref()

@@ -270,10 +270,6 @@ pub struct DeploymentStatus<'a> {
     /// After its end: `succeeded`, or why it did not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub result: Option<Cow<'a, str>>,
-    /// After its end: the apps whose version a later deployment replaced before it had served.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(with = "Vec<PathId>")]
-    pub replaced_apps: Vec<Cow<'a, str>>,
 }
 
 /// Changes that are made at the same time.

@@ -42,10 +42,6 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
     };
     let end = deployment.end.as_ref();
     let result = end.map(|end| end.failure.as_deref().unwrap_or("succeeded"));
-    let replaced = deployment
-        .changes
-        .iter()
-        .filter(|it| it.is_replaced && end.is_some());
     json!(DeploymentStatus {
         id: deployment.id.as_str().into(),
         version: deployment.version,
@@ -58,7 +54,6 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
         current_step: current.map_or(deployment.n_steps(), |step| step + 1),
         total_steps: deployment.n_steps(),
         result: result.map(Into::into),
-        replaced_apps: replaced.map(|it| it.app.as_str().into()).collect(),
     })
 }
 

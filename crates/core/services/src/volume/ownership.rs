@@ -61,7 +61,7 @@ impl Service {
         let lacks_volumes = n_owned < definition.app.instances.max(1) as usize;
         for (set, ownership) in &mut all {
             if *ownership == Ownership::Orphan
-                && (lacks_volumes || self.is_used_by_later_app(set, definition.created))
+                && (lacks_volumes || self.is_used_since(set, definition.created))
                 && self.could_adopt(&definition.app, set)
             {
                 *ownership = Ownership::Adoptable;
@@ -70,14 +70,14 @@ impl Service {
         all
     }
 
-    /// Whether a volume has an active instance, and was made for an app that was created after the current app.
-    /// `created` is the version that created the current app.
+    /// Whether a volume has an active instance that was launched after `created`, the version that created the current app.
     ///
     /// Suppose `/db` is backed up, deleted and created again, and then the backup is restored. The first `/db` is back,
     /// and takes over the volumes on which the instances of the second still run, even if it has enough of its own.
-    fn is_used_by_later_app(&self, set: &VolumeSet, created: Version) -> bool {
+    /// So does an app whose backup is older than a takeover that it had made.
+    fn is_used_since(&self, set: &VolumeSet, created: Version) -> bool {
         let mut active = self.instances.values().filter(|it| it.is_active());
-        set.created > created && active.any(|it| instance_id_of_task(it.id()) == set.instance)
+        active.any(|it| instance_id_of_task(it.id()) == set.instance && it.version() >= created)
     }
 
     /// The ownership of one volume. Unlike `volume_ownership`, it reports an adoptable volume as an orphan.

@@ -524,3 +524,43 @@ fn a_rollback_at_a_gate_passes_over_a_candidate_that_never_served() {
     let web = cluster.catalog.service(&id("web")).unwrap();
     assert_eq!(web.rollback_version(), Some(stable));
 }
+
+#[test]
+fn scaling_a_dependency_down_or_to_zero_does_not_deploy_it() {
+    let mut cluster = Fixture::new(&["a"]);
+    for (cmd, cpus) in [("old", 1), ("new", 1_000)] {
+        let api = app(json!({"id": "api", "cmd": cmd, "cpus": cpus}));
+        let web = app(json!({"id": "web", "cmd": cmd, "dependencies": ["/api"]}));
+        let apps = json!([api, web]);
+        cluster
+            .submit(&Request::UpdateApps(apps, UpdateMode::Replace), false)
+            .unwrap();
+        cluster.settle();
+    }
+    for instances in [3, 2, 0] {
+        cluster.put("api", json!({"instances": instances}));
+        cluster.settle();
+        assert_eq!(commands(&cluster, "web"), ["old"], "{instances}");
+    }
+}
+
+#[test]
+fn the_rollback_of_one_app_leaves_the_others_their_deployment() {
+    let mut cluster = Fixture::new(&["a"]);
+    for (cmd, cpus) in [("old", 1), ("new", 1_000)] {
+        let apps = json!([
+            app(json!({"id": "api", "cpus": cpus})),
+            app(json!({"id": "web", "cmd": cmd}))
+        ]);
+        cluster
+            .submit(&Request::UpdateApps(apps, UpdateMode::Replace), false)
+            .unwrap();
+        cluster.settle();
+    }
+    cluster
+        .submit(&Request::RollBackApp(id("web"), RollbackScope::Only), false)
+        .unwrap();
+    cluster.settle();
+    assert_eq!(commands(&cluster, "web"), ["old"]);
+    assert!(cluster.is_deploying());
+}

@@ -150,19 +150,28 @@ impl DataChecker {
         }) && world
             .wanted(AppName::Db)
             .is_some_and(|it| it.instances == users.len());
-        if is_complete {
-            let release = users.first().and_then(|(_, it)| it.app());
-            if let Some(app) = world
-                .wanted(AppName::Db)
-                .filter(|it| Some(it.release) == release.map(|it| it.release))
-            {
-                let volumes = users
-                    .iter()
-                    .filter_map(|(_, it)| it.volume.clone())
-                    .collect();
-                self.by_release.retain(|_, it| it.is_subset(&volumes));
-                self.by_release.insert(app.release, volumes);
-            }
+        let Some(release) = users
+            .first()
+            .and_then(|(_, it)| it.app())
+            .map(|it| it.release)
+        else {
+            return;
+        };
+        let is_wanted = world
+            .wanted(AppName::Db)
+            .is_some_and(|it| it.release == release);
+        // A release that is being replaced, or never served whole, does not decide where the data is.
+        let is_in_force = world
+            .version_in_force(AppName::Db)
+            .is_some_and(|it| it.release == release);
+        let was_whole = self.by_release.contains_key(&release) || self.by_release.is_empty();
+        if is_complete && (is_wanted || (is_in_force && was_whole)) {
+            let volumes = users
+                .iter()
+                .filter_map(|(_, it)| it.volume.clone())
+                .collect();
+            self.by_release.retain(|_, it| it.is_subset(&volumes));
+            self.by_release.insert(release, volumes);
             self.last_use.extend(
                 users
                     .iter()

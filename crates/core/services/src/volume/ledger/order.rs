@@ -114,7 +114,7 @@ impl Service {
     }
 
     /// Whether the volume of an instance must not take the place of one that has the app's data: its configuration
-    /// was rolled back, or was replaced before the instance served.
+    /// was rolled back, or was replaced before the instance served, or had added the volume and never became stable.
     fn is_abandoned_launch(&self, instance: &Instance) -> bool {
         let awaits_first_check = instance.labels.has_health_check && instance.healthy.is_none();
         let is_starting = match instance.task.state {
@@ -128,8 +128,12 @@ impl Service {
         // current one without having been replaced by it.
         let is_version_in_history = self.version(instance.version()).is_some();
         let config = instance.labels.config;
-        let is_abandoned =
-            |newest: Version| config != newest && (instance.version() > newest || is_starting);
+        let n_stable = self.rollout.stable.map_or(0, |it| it.instances as usize);
+        let mut of_stable = self.ledger.volumes.iter().take(n_stable);
+        let has_added_volume = self.is_other_than_stable(config)
+            && !of_stable.any(|it| it.instance == instance_id_of_task(instance.id()));
+        let is_unproven = is_starting || has_added_volume;
+        let is_abandoned = |newest: Version| config > newest || (config < newest && is_unproven);
         is_version_in_history && self.definition().is_some_and(|it| is_abandoned(it.config))
     }
 }
@@ -177,14 +181,21 @@ impl VolumeLedger {
         self.move_to_front(&running, n_wanted);
     }
 
-    /// Moves the volumes of these instances to the front, if one of them is a spare. With `[a, b, c]` and 2 wanted
-    /// instances, moving `c` gives `[c, a, b]`. Moving `b` changes nothing, so that the restart of an instance causes
-    /// no write of the ledger.
+    /// Gives the volumes of these instances a place before the spares, for which the last others go there. With
+    /// `[a, b, c]` and 2 wanted instances, moving `c` gives `[a, c, b]`. Moving `b` changes nothing, so that the restart
+    /// of an instance causes no write of the ledger.
     pub(super) fn move_to_front(&mut self, instances: &BTreeSet<&str>, n_wanted: usize) {
         let is_moved = |entry: &LedgerEntry| instances.contains(entry.instance.as_str());
-        if self.spares(n_wanted, instances.len()).any(is_moved) {
-            self.volumes.sort_by_key(|entry| !is_moved(entry));
-        }
+        let mut n_places_for_others =
+            n_wanted.saturating_sub(self.volumes.iter().filter(|it| is_moved(it)).count());
+        let (front, spares): (Vec<_>, Vec<_>) = std::mem::take(&mut self.volumes)
+            .into_iter()
+            .partition(|entry| {
+                let takes_place = !is_moved(entry) && n_places_for_others > 0;
+                n_places_for_others -= usize::from(takes_place);
+                is_moved(entry) || takes_place
+            });
+        self.volumes = [front, spares].concat();
     }
 
     /// While more volumes are in use than the app wants, each of them needs a place before the spares.

@@ -141,6 +141,8 @@ impl MarathonClient {
             {
                 Ok(false)
             }
+            // Masters of 0.4.0 check this parameter before the path.
+            Err(error) if error.to_string().contains("'dryRun' is only for") => Ok(false),
             result => result.map(|_| true),
         }
     }

@@ -53,6 +53,11 @@ impl DeploymentWatcher<'_> {
     /// but the command waits for that upgrade too.
     pub(super) async fn wait_for_completion(&self, until: Until) -> anyhow::Result<Standstill> {
         let mut standstill = Standstill::default();
+        let is_release = self.change.method == http::Method::PUT || self.change.is_undo();
+        let applied = match until == Until::Serving && is_release {
+            true => self.named_apps("").await?,
+            false => Vec::new(),
+        };
         // Remember the earlier deployments on which the unchanged apps rely. Otherwise one that fails while another
         // is being followed would go unnoticed, because the masters list only running deployments.
         let ids_running_at_start = self.deployments_of_unchanged_apps().await?;
@@ -79,47 +84,52 @@ impl DeploymentWatcher<'_> {
         {
             self.ensure_not_abandoned(ended_id).await?;
         }
-        if until == Until::Serving && self.change.method == http::Method::PUT {
-            self.wait_until_serving(&standstill).await?;
-        }
+        self.wait_until_serving(&applied, &standstill).await?;
         Ok(standstill)
     }
 
-    /// Waits until each app of `change` serves in the configuration that it was given. An unchanged app has no deployment
-    /// that would show its outage. Those whose deployment is at a standstill are left out.
-    async fn wait_until_serving(&self, standstill: &Standstill) -> anyhow::Result<()> {
+    /// The apps of `change`. `embed` is empty, or a further query parameter.
+    async fn named_apps(&self, embed: &str) -> anyhow::Result<Vec<App>> {
         let id = self.change.path.strip_prefix("/v2/apps/").unwrap_or("/");
-        let path = format!("/v2/apps?embed=apps.condition&id={id}");
-        // The configuration of each app that was down at the last reading.
-        let mut awaited: Option<BTreeMap<String, Version>> = None;
-        loop {
-            let mut apps: Vec<App> = self.api.get(&path, "/apps").await?;
-            for (id, config) in awaited.iter().flatten() {
-                let app = apps.iter().find(|it| it.id == *id);
-                ensure!(
-                    app.is_some_and(|it| it.config() == *config),
-                    replaced_message(id)
-                );
+        let mut apps: Vec<App> = self
+            .api
+            .get(&format!("/v2/apps?id={id}{embed}"), "/apps")
+            .await?;
+        apps.retain(|app| self.change.covers_app(&app.id));
+        Ok(apps)
+    }
+
+    /// Waits until each app serves in the configuration that it has in `applied`. An unchanged app has no deployment that
+    /// would show its outage. Those whose deployment is at a standstill need not serve.
+    async fn wait_until_serving(
+        &self,
+        applied: &[App],
+        standstill: &Standstill,
+    ) -> anyhow::Result<()> {
+        let mut awaited: BTreeMap<&str, Version> = applied
+            .iter()
+            .map(|it| (it.id.as_str(), it.config()))
+            .collect();
+        let mut is_first_reading = true;
+        while !awaited.is_empty() {
+            let mut apps = self.named_apps("&embed=apps.condition").await?;
+            let current: BTreeMap<&str, Version> = apps
+                .iter()
+                .map(|it| (it.id.as_str(), it.config()))
+                .collect();
+            for (id, config) in &awaited {
+                let is_own =
+                    current.get(id) == Some(config) && *config <= self.own_deployment.version;
+                ensure!(is_own, replaced_message(id));
             }
             apps.retain(|app| {
                 let stands_still = !standstill.is_empty()
                     && (app.condition.gate.is_some() || !app.deployments.is_empty());
-                let is_awaited = match &awaited {
-                    Some(awaited) => awaited.contains_key(&app.id),
-                    None => self.change.covers_app(&app.id) && !stands_still,
-                };
-                is_awaited && app.is_down()
+                awaited.contains_key(app.id.as_str()) && !stands_still && app.is_down()
             });
-            if apps.is_empty() {
-                return Ok(());
-            }
-            let is_first_reading = awaited.is_none();
-            awaited = Some(apps.iter().map(|it| (it.id.clone(), it.config())).collect());
-            for app in apps {
-                ensure!(
-                    app.config() <= self.own_deployment.version,
-                    replaced_message(&app.id)
-                );
+            let down: BTreeSet<&str> = apps.iter().map(|it| it.id.as_str()).collect();
+            awaited.retain(|id, _| down.contains(id));
+            for app in &apps {
                 app.check_gate()?;
                 let text = with_cluster_flag(format!(
                     "no instance of this version of {0} serves; see 'regency service status {0}'",
@@ -133,8 +143,12 @@ impl DeploymentWatcher<'_> {
                     print_to_stderr(format!("waiting, since {text}"))?;
                 }
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            is_first_reading = false;
+            if !awaited.is_empty() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
         }
+        Ok(())
     }
 
     /// Polls the deployment `id`, which is `own_deployment` or an earlier one, until it ends or is at a standstill.
@@ -144,14 +158,7 @@ impl DeploymentWatcher<'_> {
         loop {
             let deployment = self.api.deployment(id).await?;
             match deployment.result.as_deref() {
-                Some("succeeded") => {
-                    let is_own_release =
-                        id == self.own_deployment.deployment_id && !self.change.is_scaling();
-                    if let Some(app) = deployment.replaced_apps.first().filter(|_| is_own_release) {
-                        bail!(replaced_message(app));
-                    }
-                    return Ok(Standstill::default());
-                }
+                Some("succeeded") => return Ok(Standstill::default()),
                 Some(reason) => bail!(
                     "deployment {} did not finish: {reason}",
                     short_id::deployment(id)
