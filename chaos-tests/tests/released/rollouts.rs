@@ -124,7 +124,7 @@ async fn rollouts_in_each_phase_restart_nothing_and_end_as_without_the_upgrade()
             upgrade.change(Member::Master(id), &new).await;
             // Each release leads after the other has written.
             for leader in [id, id % 3 + 1] {
-                upgrade.lead(leader).await;
+                upgrade.transfer_leadership(leader).await;
                 assert_eq!(tasks(&client).await, before, "led by {leader}");
                 client.until_contains("/v2/deployments", "/deleting").await;
             }

@@ -15,6 +15,9 @@ use crate::simulation::world::World;
 /// Longer than any back-off of an app.
 const BACKOFF_MS: u64 = 61_000;
 
+/// An engine whose proposal a faulty log has delayed tells the planner its demands a tick later.
+const LATE_ROUND_MS: u64 = 8_000;
+
 #[derive(Default)]
 pub(super) struct VolumeAgentChecker {
     /// At the end of the last tick, if the database waited then: the leader's term, the processes, and the owners of
@@ -49,8 +52,8 @@ impl VolumeAgentChecker {
         let demand = idle_database(world).filter(|_| !world.masters.is_isolated);
         let term = world.masters.state.term().map(|it| it.term);
         let pids = || world.processes().map(|(_, it)| it.pid).collect();
-        let is_log_sound =
-            world.wall >= world.log_is_slow_until && world.masters.leader.in_flight.is_empty();
+        let is_log_sound = world.wall.0 >= world.log_is_slow_until.0 + LATE_ROUND_MS
+            && world.masters.leader.in_flight.is_empty();
         let assured = world.masters.state.claims().filter(|it| it.is_assured);
         let current = term
             .filter(|_| demand.is_some() && is_log_sound)

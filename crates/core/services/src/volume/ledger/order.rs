@@ -133,7 +133,9 @@ impl Service {
         let has_added_volume = self.is_other_than_stable(config)
             && !of_stable.any(|it| it.instance == instance_id_of_task(instance.id()));
         let is_unproven = is_starting || has_added_volume;
-        let is_abandoned = |newest: Version| config > newest || (config < newest && is_unproven);
+        // A configuration that is older than the instance has returned.
+        let is_abandoned =
+            |newest: Version| config != newest && (instance.version() > newest || is_unproven);
         is_version_in_history && self.definition().is_some_and(|it| is_abandoned(it.config))
     }
 }
