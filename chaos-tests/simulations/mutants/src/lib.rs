@@ -340,8 +340,8 @@ mutants! {
         CanaryPromotesItself,
         /// An upgrade ignores `minimumHealthCapacity`.
         IgnoreHealthyMinimum,
-        /// An instance with data is as old as its task.
-        AgeOfTaskNotVolume,
+        /// The volume that a dropped version has added takes the place of the original.
+        RollbackKeepsAddedVolume,
         /// An instance gets its signal while it is still listed.
         SignalWithoutWithdrawal,
         /// Maintenance reports instances and attempts as lost while they still run.

@@ -286,3 +286,18 @@ fn an_automatic_rollback_spares_the_database_of_its_commit_and_names_it() {
     let reason = web.rollback_reason.as_deref().unwrap();
     assert!(reason.ends_with("because of volumes: /db"), "{reason}");
 }
+
+#[test]
+fn scaling_down_keeps_the_oldest_volume_although_its_task_is_the_youngest() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("db", database(json!({})));
+    let original = volumes(&mut cluster).remove(0);
+    cluster.put("db", json!({"instances": 2}));
+    cluster.settle();
+    cluster.report(&cluster.tasks("db")[0], TaskState::Failed, None);
+    cluster.run();
+    cluster.pass(5_000);
+    cluster.settle();
+    cluster.put("db", json!({"instances": 1}));
+    assert!(volumes(&mut cluster).contains(&original));
+}
