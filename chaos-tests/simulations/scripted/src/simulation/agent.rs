@@ -183,6 +183,13 @@ impl World {
         let frameworks = frameworks
             .filter(|it| self.masters.state.framework(&it.id).is_none())
             .collect();
+        // An agent reports TASK_KILLING at each kill. That matters only to masters that do not know the kill.
+        let is_stopping = |it: &&mut Process| {
+            is_inventory && it.signalled.is_some() && it.state == TaskState::Running
+        };
+        for process in machine.processes.iter_mut().filter(is_stopping) {
+            process.update(TaskState::Killing, None, self.wall);
+        }
         let checkpoint = &mut machine.checkpoint;
         let tasks = machine.processes.iter_mut().map(|it| InventoryTask {
             report: report(it, &mut checkpoint.report_seq),

@@ -32,6 +32,8 @@ pub(super) struct DataChecker {
     /// Whether a backup was restored, and no order has followed.
     is_just_restored: bool,
     has_removal_since_backup: bool,
+    /// The instances that ran at the last restore.
+    n_at_restore: usize,
 }
 
 impl Checker for DataChecker {
@@ -78,7 +80,9 @@ impl Checker for DataChecker {
                     {
                         world.exempt("W1: a further instance of a held app");
                         let n_launched = launches(calls).filter(|it| it.name == task.name).count();
-                        count = count.max(world.instances(AppName::Db).count() + n_launched);
+                        count = count
+                            .max(self.n_at_restore)
+                            .max(world.instances(AppName::Db).count() + n_launched);
                     }
                     self.wanted_at_launch
                         .insert(task.task_id.value.clone(), count);
@@ -92,6 +96,7 @@ impl Checker for DataChecker {
             Event::Restored(n) => {
                 self.last_use = self.backups[n].clone();
                 self.is_just_restored = true;
+                self.n_at_restore = world.instances(AppName::Db).count();
                 if self.has_removal_since_backup
                     && world
                         .instances(AppName::Db)

@@ -125,7 +125,11 @@ fn check(
     let assured = before.claims.iter().filter(|it| it.is_assured);
     alternative.claims.extend(assured.cloned());
     // The room that is kept is that of the instance, even if its successor needs more.
-    let instances = before.tasks.iter().filter(|it| it.owner == demand.owner);
+    let has_ended = |task: &Task| after.tasks.iter().all(|it| it.pid != task.pid);
+    let instances = before
+        .tasks
+        .iter()
+        .filter(|it| it.owner == demand.owner && has_ended(it));
     let smaller: Vec<_> = instances
         .map(|it| &it.allocation)
         .filter(|it| it.mem < demand.mem)
