@@ -123,9 +123,9 @@ impl DeploymentWatcher<'_> {
                 ensure!(is_own, replaced_message(id));
             }
             apps.retain(|app| {
-                let stands_still = !standstill.is_empty()
+                let is_paused = !standstill.is_empty()
                     && (app.condition.gate.is_some() || !app.deployments.is_empty());
-                awaited.contains_key(app.id.as_str()) && !stands_still && app.is_down()
+                awaited.contains_key(app.id.as_str()) && !is_paused && app.is_down()
             });
             let down: BTreeSet<&str> = apps.iter().map(|it| it.id.as_str()).collect();
             awaited.retain(|id, _| down.contains(id));
