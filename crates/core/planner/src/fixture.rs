@@ -46,6 +46,8 @@ pub(crate) struct Work {
     /// The priority of a run. `None` makes this work an app.
     pub(crate) priority: Option<u8>,
     pub(crate) is_preemptible: bool,
+    /// Whether its instances count as tied to their agents, as by data.
+    pub(crate) is_tied: bool,
     pub(crate) timeout: Option<DurationMs>,
     /// The agent on which a task of it has just failed.
     pub(crate) failed_on: Option<AgentId>,
@@ -390,7 +392,7 @@ impl Site {
 
     /// Plans once, commits the plan, and lets engines and agents act. Returns whether anything
     /// happened.
-    fn round(&mut self) -> bool {
+    pub(crate) fn round(&mut self) -> bool {
         let mut planner = std::mem::take(&mut self.planner);
         let attached = self.agents.iter().cloned().collect();
         let engines = BTreeSet::from([SERVICES.id(&self.state), JOBS.id(&self.state)]);
@@ -566,6 +568,7 @@ impl Site {
             batch_max: usize::MAX,
             may_borrow_guarantees: work.is_preemptible,
             may_preempt: !work.was_preempted,
+            n_tied_to_agents: if work.is_tied { work.count } else { 0 },
             failed_on: crate::FailedAgents {
                 last: work.failed_on.as_ref().map(AgentId::as_str),
                 before_command: work

@@ -52,3 +52,30 @@ impl<'a> Pass<'_, 'a> {
         demand.is_some_and(|demand| demand.n_tied_to_agents > 0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn a_run_that_preempts_leaves_the_free_room_to_a_database() {
+        let mut site = Site::new(&["cpus:2"]);
+        site.set_pool(Pool {
+            priority: 90,
+            ..Pool::new("ml")
+        });
+        site.want(Work::run("render", 1, 1).in_role("batch").preemptible());
+        site.settle();
+        site.want(Work {
+            is_tied: true,
+            ..Work::app("db", 1, 1).in_role("web")
+        });
+        site.want(Work::run("sync", 1, 1).in_role("ml"));
+        site.round();
+        assert_eq!(site.running(), json!({"db": 1}));
+        site.settle();
+        assert_eq!(site.running(), json!({"db": 1, "sync": 1}));
+    }
+}

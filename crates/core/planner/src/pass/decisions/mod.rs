@@ -60,7 +60,7 @@ pub(super) struct Decisions<'a> {
     /// The number of calls of `add_offer`, which is limited in each pass. Several calls can share an entry of
     /// `launches`.
     pub(super) n_launches: usize,
-    /// The launches in kept room.
+    /// The launches through a claim: in kept room, or of instances that are tied to agents.
     restarts: BTreeMap<Owner, OwnedRoom<'a>>,
     /// The instances that may stop, because their successors have room.
     stops: BTreeMap<Owner, StopPermission>,
@@ -168,6 +168,17 @@ impl<'a> Decisions<'a> {
         let room = self.restarts.entry(owner.clone());
         room.or_insert_with(|| OwnedRoom::new(role, RoomByNode::new()))
             .add(node_index, resources, 1);
+    }
+
+    /// Counts a launch for `add_restart` that has no kept room. Returns false if the limits on claims forbid it.
+    pub(super) fn try_count_restart(&mut self, owner: &Owner) -> bool {
+        let n_parts = self.restarts.get(owner).map_or(0, |it| it.parts.len());
+        if n_parts >= bounds::CLAIM_AGENTS_MAX || self.has_too_much_kept_room() {
+            return false;
+        }
+        self.n_kept_rooms += usize::from(n_parts == 0);
+        self.n_kept_instances += 1;
+        true
     }
 
     /// Adds parts to the kept room of an app, up to the number of agents that one claim may have.
