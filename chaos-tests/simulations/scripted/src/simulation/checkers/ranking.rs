@@ -88,13 +88,18 @@ impl RankingChecker {
         Ok(())
     }
 
-    /// Returns whether an app wants fewer instances than before.
+    /// Returns whether an app wants fewer or smaller instances than before.
     fn update_sizes(&mut self, world: &World) -> bool {
         let mut has_shrunk = false;
-        for (_, definition) in world.masters.apps.apps(&Unrestricted) {
+        for (service, definition) in world.masters.apps.apps(&Unrestricted) {
             let app = &definition.app;
-            let before = self.sizes.insert(app.id.clone(), (app.instances, app.mem));
-            has_shrunk |= before.is_some_and(|(count, mem)| count > app.instances || mem > app.mem);
+            // Behind a gate, the published version is launched too.
+            let published = service
+                .published_version()
+                .map_or(definition, AsRef::as_ref);
+            let size = (app.instances, app.mem.max(published.app.mem));
+            let before = self.sizes.insert(app.id.clone(), size);
+            has_shrunk |= before.is_some_and(|(count, mem)| count > size.0 || mem > size.1);
         }
         has_shrunk
     }
