@@ -142,9 +142,9 @@ pub struct VolumeDemand<'a> {
     pub resources: &'a Resources,
 }
 
-/// The room of an app with `everyAgent` on an agent that the service engine has not seen yet.
+/// Room for an instance that is tied to an agent, which the service engine will request in its next round.
 #[derive(Debug)]
-pub struct NewAgentDemand<'a> {
+pub struct UnseenDemand<'a> {
     /// The role of the app.
     pub role: &'a str,
     /// The agent.
@@ -163,7 +163,7 @@ pub struct AppDemands<'a> {
     /// The volumes to destroy.
     pub volumes: Vec<VolumeDemand<'a>>,
     /// The room that no other work gets before the engine's next round.
-    pub new_agents: Vec<NewAgentDemand<'a>>,
+    pub unseen: Vec<UnseenDemand<'a>>,
     /// The state from which the engine derived these demands. If an instance has ended since then, the demands do not
     /// include its replacement yet.
     pub state_seen_by_engine: Option<&'a State>,
@@ -175,7 +175,7 @@ impl<'a> AppDemands<'a> {
     pub(crate) fn needs_pass(&self, state: &'a State) -> bool {
         !self.lanes.is_empty()
             || !self.volumes.is_empty()
-            || !self.new_agents.is_empty()
+            || !self.unseen.is_empty()
             || self.unseen_ends(state).next().is_some()
     }
 

@@ -641,7 +641,7 @@ impl Site {
                 hosts: Some(&self.hosts),
                 lanes: lanes(true),
                 volumes: Vec::new(),
-                new_agents: Vec::new(),
+                unseen: Vec::new(),
                 state_seen_by_engine: self.state_seen_by_engine.as_ref(),
             }),
             runs: Some(RunDemands {

@@ -5,7 +5,7 @@ use super::Pass;
 use super::launch::LaunchResult;
 use super::queue::LaneIndex;
 use crate::cluster::{PoolName, QuotaConsumer};
-use crate::demand::NewAgentDemand;
+use crate::demand::UnseenDemand;
 
 impl<'a> Pass<'_, 'a> {
     /// Launches such instances wherever there is room now. An instance without room waits for its ordinary
@@ -35,8 +35,7 @@ impl<'a> Pass<'_, 'a> {
         lane.open_roles.first().map(|open_role| open_role.role)
     }
 
-    /// Keeps room for an app with `everyAgent` on an agent so new that no instance has been requested for it yet.
-    pub(super) fn withhold_on_new_agent(&mut self, demand: &NewAgentDemand<'a>) {
+    pub(super) fn withhold_for_unseen_demand(&mut self, demand: &UnseenDemand<'a>) {
         let Some(node_index) = self.cluster.usable_node_index_of(demand.agent) else {
             return;
         };

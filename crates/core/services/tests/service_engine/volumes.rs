@@ -301,3 +301,29 @@ fn scaling_down_keeps_the_oldest_volume_although_its_task_is_the_youngest() {
     cluster.put("db", json!({"instances": 1}));
     assert!(volumes(&mut cluster).contains(&original));
 }
+
+#[test]
+fn a_database_that_grows_as_its_agent_returns_still_goes_first() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("db", database(json!({"cpus": 1})));
+    cluster.settle();
+    let task = cluster.tasks("db")[0].clone();
+    let agent = task.agent.clone();
+    cluster.commit(Command::DeactivateAgent(DeactivateAgent {
+        agent: agent.clone(),
+    }));
+    cluster.report(&task, TaskState::Failed, None);
+    cluster.put(
+        "batch",
+        app(json!({"cpus": 1, "instances": 4, "role": "db"})),
+    );
+    cluster.settle();
+    cluster.pass(60_000);
+    cluster.commit(Command::ReactivateAgent(ReactivateAgent { agent }));
+    cluster.put("db", json!({"cpus": 2}));
+    cluster.settle();
+    assert_eq!(
+        ["db", "batch"].map(|name| cluster.tasks(name).len()),
+        [1, 2]
+    );
+}
