@@ -71,10 +71,13 @@ pub fn for_call(builtin: BuiltinFramework, state: &State, call: Call) -> Command
     let framework = builtin.id(state);
     match call {
         Call::SetRoles { roles, suppressed } => Command::UpdateFramework(UpdateFramework {
+            // As in a master, only the offers in roles that it leaves are rescinded.
+            offers_to_keep: state
+                .framework(&framework)
+                .map_or_else(Vec::new, |it| it.offers.iter().copied().collect()),
             framework,
             spec: spec(builtin, roles),
             suppressed,
-            offers_to_keep: Vec::new(),
         }),
         Call::Revive(roles) => Command::ReviveOffers(ReviveOffers { framework, roles }),
         Call::Suppress(roles) => Command::SuppressOffers(SuppressOffers { framework, roles }),
