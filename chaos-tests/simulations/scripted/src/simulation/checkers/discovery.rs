@@ -11,7 +11,7 @@ use regency_api::endpoints::{EndpointList, ItemKey};
 use regency_endpoints::Snapshot;
 use regency_types::WallTime;
 use regency_wire::v1::TaskInfo;
-use regency_workload::restore;
+use regency_workload::{Call, restore};
 
 use super::{Checker, Event, SignalCause, require};
 use crate::CheckResult;
@@ -75,6 +75,10 @@ impl Checker for DiscoveryChecker {
                 Ok(())
             }
             Event::Tick => self.follow(world),
+            // The list may have changed twice within a tick.
+            Event::Decided(calls) if calls.iter().any(|it| matches!(it, Call::Kill(_))) => {
+                self.follow(world)
+            }
             Event::Signalling(_, process, SignalCause::Kill) => self.check_signal(world, process),
             _ => Ok(()),
         }
