@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use regency_services::Version;
 use regency_workload::Call;
 
 use super::{Checker, Event, Order, SignalCause, require};
@@ -25,8 +26,8 @@ pub(super) struct RestoreChecker {
     drained: BTreeSet<u64>,
     /// The processes of machines whose maintenance an operator has started.
     in_maintenance: BTreeSet<u64>,
-    /// The count of each app at the last tick. A replacement that has started ahead is no growth.
-    counts: BTreeMap<AppName, usize>,
+    /// The count of each app at the last tick, and its version. A replacement that has started ahead is no growth.
+    counts: BTreeMap<AppName, (usize, Version)>,
 }
 
 impl Checker for RestoreChecker {
@@ -52,7 +53,7 @@ impl Checker for RestoreChecker {
             Event::Tick if !is_isolated => {
                 self.counts = AppName::ALL
                     .into_iter()
-                    .filter_map(|it| Some((it, world.wanted(it)?.instances)))
+                    .filter_map(|it| Some((it, (world.wanted(it)?.instances, version(world, it)?))))
                     .collect();
                 let n_left = world
                     .processes()
@@ -104,8 +105,15 @@ impl RestoreChecker {
                     && !machine.is_cut_off
                     && world.agent(machine).is_some_and(|it| it.is_registered())
             });
+            // After an earlier restore, the backup may have the later decision.
+            let is_newer_count = self
+                .counts
+                .get(&wanted.name)
+                .is_some_and(|(count, ordered)| {
+                    *count == running.len() && Some(*ordered) > version(world, wanted.name)
+                });
             if is_plain
-                && self.counts.get(&wanted.name) == Some(&running.len())
+                && is_newer_count
                 && running.len() > wanted.instances
                 && world
                     .masters
@@ -205,4 +213,8 @@ impl RestoreChecker {
             }
         }
     }
+}
+
+fn version(world: &World, app: AppName) -> Option<Version> {
+    Some(world.service(app)?.definition()?.version)
 }
