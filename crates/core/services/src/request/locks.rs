@@ -12,7 +12,7 @@ use regency_types::WallTime;
 
 use super::Draft;
 use crate::rollout::Phase;
-use crate::{AppChange, Catalog, Deployment, Error, Service, Status, Version};
+use crate::{Action, AppChange, Catalog, Deployment, Error, Service, Status, Version};
 
 /// What a request does about a running deployment that has one of its apps.
 enum LockAction {
@@ -125,7 +125,13 @@ impl<'a> Draft<'a> {
                 continue;
             };
             if !earlier.is_done(self.catalog) {
-                change.before = inherited_target(self.catalog, earlier).or(change.before);
+                // The rollback of another app can bring a deleted one back, which then needs the version that last had its data.
+                let newest = self.catalog.definition(&change.app);
+                let removes_app_with_data = change.action == Action::Stop
+                    && newest.is_some_and(|it| it.app.has_persistent_volumes());
+                if !removes_app_with_data {
+                    change.before = inherited_target(self.catalog, earlier).or(change.before);
+                }
                 change.is_takeover = true;
             }
             earlier.successor = Some(self.deployment.id.clone());

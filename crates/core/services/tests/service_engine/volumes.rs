@@ -2,7 +2,7 @@
 
 use regency_api::plan::ChangePlan;
 use regency_api::volumes::{VolumeChanges, VolumeState};
-use regency_services::request::{KillMode, TaskSelection};
+use regency_services::request::{KillMode, RollbackScope, TaskSelection};
 use regency_services::{problems, view};
 use regency_workload::document;
 
@@ -326,4 +326,27 @@ fn a_database_that_grows_as_its_agent_returns_still_goes_first() {
         ["db", "batch"].map(|name| cluster.tasks(name).len()),
         [1, 2]
     );
+}
+
+#[test]
+fn undoing_a_removal_returns_to_the_version_that_last_had_the_volume() {
+    let mut cluster = Fixture::new(&["a"]);
+    let file = |cmd: &str| {
+        group(&[database(
+            json!({"id": "db", "cmd": cmd, "healthChecks": []}),
+        )])
+    };
+    for cmd in ["old", "new"] {
+        cluster.pass(60_000);
+        cluster.submit(&file(cmd), false).unwrap();
+        cluster.settle();
+    }
+    // The upgrade lacks only its uptime, so the removal takes it over.
+    assert!(cluster.is_deploying());
+    assert_eq!(super::rollouts::commands(&cluster, "db.shop"), ["new"]);
+    cluster.submit(&group(&[]), false).unwrap();
+    let rollback = Request::RollBackApp(id("shop/db"), RollbackScope::Deployment);
+    cluster.submit(&rollback, false).unwrap();
+    cluster.settle();
+    assert_eq!(super::rollouts::commands(&cluster, "db.shop"), ["new"]);
 }
