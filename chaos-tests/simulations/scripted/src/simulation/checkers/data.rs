@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_services::restore::held_apps;
 use regency_types::WallTime;
+use regency_workload::Call;
 
 use super::{Checker, Event, Order, launches, require};
 use crate::CheckResult;
@@ -29,6 +30,10 @@ pub(super) struct DataChecker {
     last_release: Option<u64>,
     /// The count of the app when the launch of each task was decided.
     wanted_at_launch: BTreeMap<String, usize>,
+    /// The tasks that were launched without a new volume.
+    resumed: BTreeSet<String>,
+    /// The volumes on which a process has started.
+    used: BTreeSet<String>,
     /// Whether a backup was restored, and no order has followed.
     is_just_restored: bool,
     has_removal_since_backup: bool,
@@ -71,6 +76,12 @@ impl Checker for DataChecker {
                 }
             }
             Event::Decided(calls) => {
+                let resuming = calls
+                    .iter()
+                    .filter(|it| matches!(it, Call::Accept(it) if it.create.is_empty()));
+                let resumed = resuming.flat_map(|it| launches(std::slice::from_ref(it)));
+                self.resumed
+                    .extend(resumed.map(|it| it.task_id.value.clone()));
                 for task in launches(calls) {
                     let mut count = world.wanted(AppName::Db).map_or(0, |it| it.instances);
                     // An app that is held for its count replaces instances beside those that run.
@@ -190,7 +201,10 @@ impl DataChecker {
             return Ok(());
         };
         let exists = |id: &String| world.machines.iter().any(|it| it.volumes.contains(id));
-        let own = exists(id).then(|| {
+        // The masters cannot tell a volume whose first launch was dropped from one whose process failed.
+        let is_untouched =
+            self.used.insert(id.clone()) && self.resumed.contains(process.spec.task.as_str());
+        let own = (exists(id) || is_untouched).then(|| {
             self.last_use
                 .get(id)
                 .max(self.last_write.get(id))
