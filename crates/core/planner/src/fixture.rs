@@ -678,11 +678,15 @@ impl Site {
 
     /// A dry run of `work`: how many of its tasks fit and why the rest do not; `None` if all fit.
     pub(crate) fn preview(&self, work: &Work) -> Option<String> {
+        self.preview_gangs(work, 1)
+    }
+
+    pub(crate) fn preview_gangs(&self, work: &Work, gang_size: usize) -> Option<String> {
         let tasks = PendingTasks {
             owner: work.owner(),
             shapes: vec![self.shape(work)],
             count: work.count,
-            gang_size: 1,
+            gang_size,
             may_borrow_guarantees: false,
             predecessor: None,
         };

@@ -2,11 +2,14 @@
 //!
 //! The tasks are placed in a `Trial`, a what-if copy of the cluster, so nothing is launched.
 
+use regency_resources::Milli;
+
 use super::placement::{PlacementOutcome, fit_visits, room_rules};
 use super::{Obstacle, PendingTasks, Preemptor, Trial, TrialChange};
 use crate::cause::Rival;
 use crate::placement::PlacementRequest;
-use crate::shape::Shape;
+use crate::remaining_quota::{RemainingQuota, Shortage};
+use crate::shape::{Shape, quantities};
 
 /// The cost of a search for victims, in visits of each node.
 const PREEMPTION_VISITS: usize = 200;
@@ -65,6 +68,7 @@ impl<'a> Trial<'a> {
     ) -> Option<String> {
         // Resources that are kept for work ahead of these tasks in their pool are not free for them.
         self.cluster.mark_claims_ahead_of(&tasks.owner);
+        let obstacle_of_gang = self.guarantee_against_gang(tasks, may_see);
         // A gang starts whole or not at all, which would hide how many of its tasks fit.
         let mut without_gangs = PendingTasks {
             gang_size: 1,
@@ -86,7 +90,10 @@ impl<'a> Trial<'a> {
             n_placed += rest.n_placed;
             result = rest.result;
         }
-        let mut obstacle = result.err()?;
+        let Err(mut obstacle) = result else {
+            let has_preempted = without_gangs.count > 0;
+            return obstacle_of_gang.filter(|_| !has_preempted);
+        };
         // The cause is reported only for the role that was tried first.
         let preferred_shape = shapes.first()?;
         // A trial has a budget of work, counted in visits of agents. Finding the cause checks one more task against
@@ -110,6 +117,44 @@ impl<'a> Trial<'a> {
         Some(format!("{n_placed} of {} fit; {reason}", tasks.count))
     }
 
+    /// The planner tests a gang against the guarantees at once. One by one, its members may pass: each takes its pool
+    /// further above its own guarantee, so that more of the pool's preemptible tasks count as reclaimable.
+    fn guarantee_against_gang(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        may_see: &dyn Fn(Rival<'_>) -> bool,
+    ) -> Option<String> {
+        let ([shape], 2..) = (&tasks.shapes[..], tasks.gang_size) else {
+            return None;
+        };
+        let request = PlacementRequest {
+            required: tasks.gang_size,
+            ..PlacementRequest::up_to(tasks.gang_size, shape)
+        };
+        self.cluster.load_account(request.pool());
+        let rules = room_rules(tasks);
+        let amounts = shape
+            .needs
+            .amounts()
+            .map(|it| Milli(it.0.saturating_mul(tasks.gang_size as i64)));
+        let quota =
+            RemainingQuota::new(&self.cluster, request.pool(), rules).check(&quantities(amounts));
+        if !matches!(quota, Err(Shortage::Guarantees(_)))
+            || self.cluster.place(request, rules).is_ok()
+        {
+            return None;
+        }
+        let cause = self
+            .cluster
+            .diagnose_request(request, &tasks.owner, rules)
+            .cause;
+        Some(format!(
+            "0 of {} fit; {}",
+            tasks.count,
+            cause.describe(may_see)
+        ))
+    }
+
     /// Like [`Self::preview`], but the placed tasks are rolled back.
     pub fn preview_and_roll_back(
         &mut self,
@@ -121,5 +166,23 @@ impl<'a> Trial<'a> {
         let preview_as_error: Result<(), Option<String>> =
             self.all_or_none(|trial| Err(trial.preview(tasks, may_see)));
         preview_as_error.err().flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn a_gang_must_spare_the_guarantees_of_others_as_a_whole() {
+        let mut site = Site::new(&["cpus:9"]);
+        site.set_pool(Pool::new("ml").guarantee("cpus:4").lending());
+        site.set_pool(Pool::new("team").guarantee("cpus:3"));
+        site.want(Work::run("render", 1, 3).in_role("team").preemptible());
+        site.settle();
+        let work = Work::run("train", 1, 3).in_role("team");
+        assert_eq!(site.preview(&work), None);
+        let obstacle = site.preview_gangs(&work, 3).unwrap();
+        assert!(obstacle.contains("guarantee of pool 'ml'"), "{obstacle}");
     }
 }
