@@ -130,7 +130,7 @@ fn may_need_room(world: &World, owner: &str) -> bool {
         return waiting.any(|it| owner == format!("run {} of {}", it.id, it.job));
     };
     let mut agents = world.instances(name).filter_map(|(it, _)| world.agent(it));
-    agents.any(|it| !it.is_active())
+    agents.any(|it| !it.is_active() || it.evacuation.is_some())
         || silence::app_deviation(world, name).is_some()
         || !world.masters.apps.deployments(&Unrestricted).is_empty()
 }
