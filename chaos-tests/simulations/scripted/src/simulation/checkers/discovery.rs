@@ -14,10 +14,10 @@ use regency_wire::v1::TaskInfo;
 use regency_workload::{Call, restore};
 
 use super::{Checker, Event, SignalCause, require};
-use crate::CheckResult;
 use crate::simulation::definitions::SHUTDOWN_DELAY_SECONDS;
 use crate::simulation::machine::Process;
 use crate::simulation::world::World;
+use crate::{CheckResult, Violation};
 
 #[derive(Default)]
 pub(super) struct DiscoveryChecker {
@@ -74,10 +74,15 @@ impl Checker for DiscoveryChecker {
                 self.exempt.extend(world.processes().map(|(_, it)| it.pid));
                 Ok(())
             }
-            Event::Tick => self.follow(world),
+            Event::Tick => {
+                let list = self.follow(world)?;
+                world
+                    .processes()
+                    .try_for_each(|(_, it)| check_port(world, &list, it))
+            }
             // The list may have changed twice within a tick.
             Event::Decided(calls) if calls.iter().any(|it| matches!(it, Call::Kill(_))) => {
-                self.follow(world)
+                self.follow(world).map(drop)
             }
             Event::Signalling(_, process, SignalCause::Kill) => self.check_signal(world, process),
             _ => Ok(()),
@@ -86,7 +91,7 @@ impl Checker for DiscoveryChecker {
 }
 
 impl DiscoveryChecker {
-    fn follow(&mut self, world: &World) -> CheckResult {
+    fn follow(&mut self, world: &World) -> Result<EndpointList, Violation> {
         let catalog = &world.masters.apps;
         let snapshot = Snapshot::new(
             0,
@@ -122,9 +127,8 @@ impl DiscoveryChecker {
                 // It is unreachable or unhealthy.
                 _ => drop(self.last_listed.remove(&process.pid)),
             }
-            check_port(world, &list, process)?;
         }
-        Ok(())
+        Ok(list)
     }
 
     fn check_signal(&self, world: &World, process: &Process) -> CheckResult {
