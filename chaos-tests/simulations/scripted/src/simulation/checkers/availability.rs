@@ -5,6 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use regency_types::TaskId;
+use regency_workload::Call;
+
 use super::{Checker, Event, Order, SignalCause, require};
 use crate::CheckResult;
 use crate::simulation::definitions::{AppName, AppSpec};
@@ -18,7 +21,8 @@ const WARM_UP_MS: u64 = 5_000;
 pub(super) struct AvailabilityChecker {
     /// The processes that an order has named.
     named: BTreeSet<u64>,
-    judged: BTreeSet<u64>,
+    /// The tasks whose kill an engine has decided, also before their processes began.
+    judged: BTreeSet<TaskId>,
 }
 
 impl Checker for AvailabilityChecker {
@@ -27,7 +31,11 @@ impl Checker for AvailabilityChecker {
             Event::Ordered(Order::Kill(process)) => self.named.extend([process.pid]),
             Event::Decided(calls) if !world.masters.is_isolated => {
                 let victims = world.victims(calls);
-                self.judged.extend(victims.iter().map(|(_, it)| it.pid));
+                self.judged
+                    .extend(calls.iter().filter_map(|call| match call {
+                        Call::Kill(task) => Some(task.clone()),
+                        _ => None,
+                    }));
                 self.check(world, &victims)?;
             }
             Event::Signalling(machine, process, cause) => {
@@ -36,7 +44,7 @@ impl Checker for AvailabilityChecker {
                 if !world.exempt_if(
                     is_ordered,
                     "W2: a plain drain, maintenance, or an agent marked gone",
-                ) && !self.judged.contains(&process.pid)
+                ) && !self.judged.contains(&process.spec.task)
                 {
                     self.check(world, &[(machine, process)])?;
                 }
