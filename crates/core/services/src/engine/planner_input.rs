@@ -114,9 +114,17 @@ impl WaitingApps {
             let shape = LazyCell::new(|| {
                 shape::ignoring_other_instances(catalog, definition, self.default_roles)
             });
+            // An agent that returns may still have its instance.
+            let by_agent = LazyCell::new(|| service.instances_by_agent());
+            let has_instance = |agent| {
+                by_agent
+                    .get(agent)
+                    .is_some_and(|all| all.iter().any(|it| it.is_active()))
+            };
             let replaced_instance = None;
             for change in earlier_targets.diff(&service.target_agents) {
                 if let DiffItem::Add(agent) = change
+                    && !has_instance(agent)
                     && let Ok(resources) = catalog.fit_on_agent(&shape, agent, replaced_instance)
                 {
                     demands.push(UnseenDemand {

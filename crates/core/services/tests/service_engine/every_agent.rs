@@ -68,3 +68,24 @@ fn it_is_upgraded_in_place_a_quarter_at_a_time() {
     cluster.settle();
     assert_eq!(counts(&cluster).up_to_date, 8);
 }
+
+#[test]
+fn an_agent_that_returns_with_its_instance_has_no_second_room_kept() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("exporter", app(json!({"everyAgent": true, "cpus": 1})));
+    cluster.put("db", volumes::database(json!({"cpus": 3})));
+    cluster.settle();
+    let agent = cluster.tasks("db")[0].agent.clone();
+    cluster.put("db", json!({"instances": 0}));
+    cluster.settle();
+    cluster.lose(&agent);
+    cluster.put("db", json!({"instances": 1}));
+    cluster.put("batch", app(json!({"cpus": 1})));
+    cluster.settle();
+    partitions::reregister(&mut cluster, &agent);
+    cluster.settle();
+    assert_eq!(
+        ["db", "batch"].map(|name| cluster.tasks(name).len()),
+        [1, 0]
+    );
+}
