@@ -14,6 +14,8 @@
 
 use std::collections::BTreeSet;
 
+use regency_workload::before_deploy;
+
 use crate::run::Run;
 use crate::spec::ConcurrencyPolicy;
 use crate::workflow::JobGraph;
@@ -65,7 +67,8 @@ fn waits_for_orphans_of_workflow(
     run: &Run,
     workflow_jobs: &BTreeSet<&JobId>,
 ) -> bool {
-    if run.origin.is_exclusive {
+    // Two migrations of one app never run side by side.
+    if run.origin.is_exclusive || before_deploy::is_job(run.key.job.as_str()) {
         return true;
     }
     let is_started_by_user = run.origin.due.is_none();

@@ -1,6 +1,8 @@
 //! Tasks of jobs that a restored backup lacks.
 
 use regency_jobs::RunKey;
+use regency_jobs::request::AppJobs;
+use regency_workload::before_deploy::{JobOrder, JobRunner};
 use regency_workload::document;
 
 use super::*;
@@ -117,4 +119,40 @@ fn an_attempt_whose_start_the_backup_lacks_is_no_success_after_its_timeout() {
         jobs.exit(0);
         assert_eq!(jobs.states("work") == [RunState::Succeeded], is_success);
     }
+}
+
+#[test]
+fn a_released_migration_waits_for_the_one_that_the_backup_lacks() {
+    let id = "before-deploy.db.0123abcd";
+    let start = |jobs: &mut Jobs| {
+        let Fixture { state, now, .. } = &jobs.cluster;
+        let runner = AppJobs {
+            catalog: &jobs.catalog,
+            cx: context(state, *now, WallTime(now.0)),
+        };
+        let order = JobOrder {
+            body: job(id, json!({"role": "*", "cpus": 1, "mem": 32})),
+            upstreams: &Default::default(),
+            author: None,
+        };
+        let (run, writes) = runner.start(&order).unwrap();
+        jobs.commit(Command::WriteDocuments(WriteDocuments { writes }));
+        run
+    };
+    let mut jobs = Jobs::new(&[job("other", json!({}))]);
+    let first = start(&mut jobs);
+    let backup = jobs.cluster.state.clone();
+    jobs.settle();
+    jobs.exit(0);
+    jobs.pass(1);
+    start(&mut jobs);
+    jobs.settle();
+    jobs.restore(backup);
+    jobs.settle();
+    jobs.request(&Request::Release(job_id(id), first.as_str().into()))
+        .unwrap();
+    jobs.settle();
+    assert_eq!(jobs.tasks().len(), 1);
+    jobs.exit(0);
+    assert!(jobs.tasks().len() == 1 && !has_problem(&jobs));
 }
