@@ -19,6 +19,11 @@ async fn read_summary(cluster: &Cluster) -> Value {
     .await
 }
 
+fn count(cluster: &Cluster, name: &str) -> usize {
+    let events = cluster.events().into_iter();
+    events.filter(|event| event["event"] == name).count()
+}
+
 #[tokio::test]
 async fn ctrl_c_leaves_no_process_and_no_directory_behind() {
     let mut cluster = Cluster::start_local(&[]).await;
@@ -73,14 +78,20 @@ async fn masters_agents_and_their_tasks_end_when_regency_local_is_killed() {
 
 #[tokio::test]
 async fn leaders_are_killed_and_nothing_is_lost() {
-    let flags = ["--timing=lan", "--kill-leader-every", "4s", "--for", "14s"];
+    let flags = ["--timing=lan", "--kill-leader-every", "4s"];
     let mut cluster = Cluster::start_local_heavy(&flags).await;
-    let status = cluster.ended().await;
+    for n in 1..=2 {
+        until_true("a failover", || count(&cluster, "failover") >= n).await;
+    }
+
+    let status = cluster.interrupt().await;
+
     let summary = read_summary(&cluster).await;
     assert!(status.success(), "{status}: {summary:#}");
     let failovers = summary["failovers"].as_array().expect("a list");
     assert!(failovers.len() >= 2, "{summary:#}");
-    for failover in failovers {
+    // The interruption may have cut a third one short.
+    for failover in &failovers[..2] {
         for step in [
             "detection_ms",
             "election_ms",
@@ -100,10 +111,6 @@ async fn leaders_are_killed_and_nothing_is_lost() {
 async fn a_frozen_leader_is_replaced_and_thawed_also_when_the_run_ends() {
     let flags = ["--timing=lan", "--freeze-leader-every", "1s"];
     let mut cluster = Cluster::start_local_heavy(&flags).await;
-    let count = |cluster: &Cluster, name: &str| {
-        let events = cluster.events().into_iter();
-        events.filter(|event| event["event"] == name).count()
-    };
     until_true("a second freeze", || count(&cluster, "frozen") >= 2).await;
 
     let status = cluster.interrupt().await;

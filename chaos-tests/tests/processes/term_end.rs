@@ -12,20 +12,40 @@ use regency_chaos_tests::scheduler::Scheduler;
 use regency_chaos_tests::watcher::Watcher;
 use regency_client::Http;
 use regency_client::v1::TaskState;
-use regency_testkit::wait::{PATIENCE, eventually};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 /// Starts `cat` in the task `shell`, through this master.
-fn exec_cat(master: &str) -> Child {
-    Command::new(binary::regency())
-        .args(["exec", "--masters", master, "shell", "--", "cat"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the binary runs")
+///
+/// The command takes another member if the given one is slow to answer, so it is repeated until this one relays it.
+async fn exec_cat(master: &str) -> Child {
+    until("a session through the given master", || async {
+        let n_before = count_inputs(master).await;
+        let mut session = Command::new(binary::regency())
+            .args(["exec", "--masters", master, "shell", "--", "cat"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("the binary runs");
+        // An input is counted when it is answered, and only then is the next one sent. So only the last input of an
+        // earlier session can be counted late.
+        for _ in 0..3 {
+            assert_echoes(&mut session, "before\n").await;
+        }
+        (count_inputs(master).await >= n_before + 2).then_some(session)
+    })
+    .await
+}
+
+/// How many pieces of input this master has passed to sessions.
+async fn count_inputs(master: &str) -> u64 {
+    let series = r#"regency_master_api_seconds_count{api="http",call="regency/exec/input"} "#;
+    let (_, metrics) = get(master, "/metrics").await;
+    let count = metrics.lines().find_map(|line| line.strip_prefix(series));
+    count.map_or(0, |count| count.parse().expect("a number"))
 }
 
 async fn assert_echoes(session: &mut Child, line: &str) {
@@ -58,9 +78,9 @@ async fn sessions_and_event_streams_outlive_a_term_but_streams_not_the_last_lead
         .await;
     let first = cluster.agreed_leader().await.node_id;
     let address = cluster.info(Member::Master(first)).http.clone();
-    let mut sessions: Vec<Child> = cluster.masters().iter().map(|it| exec_cat(it)).collect();
-    for session in &mut sessions {
-        assert_echoes(session, "before\n").await;
+    let mut sessions = Vec::new();
+    for master in cluster.masters() {
+        sessions.push(exec_cat(&master).await);
     }
     let mut watcher = Watcher::start(&address, "0").await;
     let http = Http::default();
