@@ -34,13 +34,25 @@ struct PendingRequests {
 }
 
 /// A round that is due.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct DueRound {
     pub(super) since: Instant,
     /// The agents of a partial round; `None` for a full round.
     pub(super) agents: Option<BTreeSet<AgentId>>,
     /// Calls that the round takes as applied, if they are still being committed.
     pub(super) revives: Vec<Weak<ReviveOffers>>,
+}
+
+impl DueRound {
+    /// One round that does the work of this one and of the `next`.
+    pub(super) fn followed_by(mut self, next: &Self) -> Self {
+        match (&mut self.agents, &next.agents) {
+            (Some(agents), Some(more)) => agents.extend(more.iter().cloned()),
+            _ => self.agents = None,
+        }
+        self.revives.extend(next.revives.iter().cloned());
+        self
+    }
 }
 
 impl AllocationRequests {
@@ -154,6 +166,19 @@ mod tests {
 
     fn agent(id: &str) -> AgentId {
         AgentId::new(id).expect("a good id")
+    }
+
+    #[test]
+    fn a_postponed_round_keeps_its_agents() {
+        let round = |agents: Option<&[&str]>| DueRound {
+            since: Instant::now(),
+            agents: agents.map(|ids| ids.iter().copied().map(agent).collect()),
+            revives: Vec::new(),
+        };
+        let both = round(Some(&["a"])).followed_by(&round(Some(&["b"])));
+        assert_eq!(both.agents, round(Some(&["a", "b"])).agents);
+        assert_eq!(round(None).followed_by(&both).agents, None);
+        assert_eq!(both.followed_by(&round(None)).agents, None);
     }
 
     #[tokio::test]

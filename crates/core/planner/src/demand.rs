@@ -142,9 +142,9 @@ pub struct VolumeDemand<'a> {
     pub resources: &'a Resources,
 }
 
-/// Room for an instance that is tied to an agent, which the service engine will request in its next round.
+/// The room of an app with `everyAgent` on an agent that the service engine has not seen yet.
 #[derive(Debug)]
-pub struct UnseenDemand<'a> {
+pub struct NewAgentDemand<'a> {
     /// The role of the app.
     pub role: &'a str,
     /// The agent.
@@ -163,10 +163,12 @@ pub struct AppDemands<'a> {
     /// The volumes to destroy.
     pub volumes: Vec<VolumeDemand<'a>>,
     /// The room that no other work gets before the engine's next round.
-    pub unseen: Vec<UnseenDemand<'a>>,
+    pub new_agents: Vec<NewAgentDemand<'a>>,
     /// The state from which the engine derived these demands. If an instance has ended since then, the demands do not
     /// include its replacement yet.
     pub state_seen_by_engine: Option<&'a State>,
+    /// Whether an app that waits has changed since then, so that its lane may ask for the wrong room.
+    pub is_outdated: bool,
 }
 
 impl<'a> AppDemands<'a> {
@@ -175,7 +177,7 @@ impl<'a> AppDemands<'a> {
     pub(crate) fn needs_pass(&self, state: &'a State) -> bool {
         !self.lanes.is_empty()
             || !self.volumes.is_empty()
-            || !self.unseen.is_empty()
+            || !self.new_agents.is_empty()
             || self.unseen_ends(state).next().is_some()
     }
 

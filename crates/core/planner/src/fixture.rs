@@ -146,6 +146,7 @@ pub(crate) struct Site {
     pub(crate) planner: Planner,
     /// The last state that the service engine has seen. A test sets it to hide later ends of tasks.
     pub(crate) state_seen_by_engine: Option<State>,
+    pub(crate) are_apps_outdated: bool,
     /// The state's offer counter after the setup, from which tests count the offers made.
     pub(crate) first_offer: u64,
     pub(crate) n_killed: usize,
@@ -641,8 +642,9 @@ impl Site {
                 hosts: Some(&self.hosts),
                 lanes: lanes(true),
                 volumes: Vec::new(),
-                unseen: Vec::new(),
+                new_agents: Vec::new(),
                 state_seen_by_engine: self.state_seen_by_engine.as_ref(),
+                is_outdated: self.are_apps_outdated,
             }),
             runs: Some(RunDemands {
                 lanes: lanes(false),

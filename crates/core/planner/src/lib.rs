@@ -75,8 +75,8 @@ pub use assignments::{Assignments, OwnedOffers, StopPermission};
 pub use cause::{Cause, Diagnosis, Rival, WaitingApp};
 pub use cluster::{ActiveRun, Cluster, LeaderKnowledge, Node, NodeKind, PoolName};
 pub use demand::{
-    AppDemands, BidStatus, Bidder, Demand, EffectiveBid, Lane, RestartNeeds, RunDemands,
-    UnseenDemand, VolumeDemand,
+    AppDemands, BidStatus, Bidder, Demand, EffectiveBid, Lane, NewAgentDemand, RestartNeeds,
+    RunDemands, VolumeDemand,
 };
 pub use loans::{Loans, PREEMPTIBLE_LABEL, pools_wanted_by_frameworks, reclaimable};
 pub use owner::Owner;

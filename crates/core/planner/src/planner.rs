@@ -18,10 +18,12 @@ use crate::assignments::{Assignment, Assignments};
 use crate::cluster::{Cluster, LeaderKnowledge};
 use crate::demand::{AppDemands, RunDemands};
 use crate::loans::Loans;
-use crate::pass::{self, PassInput, PassMemory, Plan};
+use crate::pass::{self, PassInput, PassMemory, Plan, URGENT_PAUSE};
 
 /// The time between two passes while nothing waits. Such passes only look for tasks to preempt for a quota.
 const IDLE_INTERVAL: DurationMs = DurationMs(500);
+/// For how long rounds wait for the service engine to update its demands. On a busy cluster it may never catch up.
+const OUTDATED_WAIT_MAX: DurationMs = DurationMs::from_secs(1);
 
 /// The input of one round.
 pub struct Inputs<'a> {
@@ -58,6 +60,8 @@ pub struct Planner {
     planned_offers: Vec<(OfferPlan, Assignment)>,
     awaited_agents: BTreeSet<AgentId>,
     last_pass: Option<ClusterTime>,
+    /// Since when the demands of apps have been outdated in every round.
+    outdated_since: Option<ClusterTime>,
 }
 
 impl Planner {
@@ -76,6 +80,13 @@ impl Planner {
         // so the offers are matched once more before the last plan is forgotten.
         self.assign_offers_to_owners(state);
         self.forget_last_plan();
+        if self.awaits_service_engine(&inputs, cycle.now) {
+            return Plan {
+                is_postponed: true,
+                pause: Some(URGENT_PAUSE),
+                ..Plan::default()
+            };
+        }
         // Bring the loans between pools up to date, and subtract the lent amounts from the guarantees. Otherwise the
         // allocator would keep those amounts free, as it does with any unused guarantee.
         self.loans.follow(state, cycle.now);
@@ -131,6 +142,14 @@ impl Planner {
         self.assignments.stops = result.stops;
         self.awaited_agents = result.awaited_agents;
         result.plan
+    }
+
+    /// Nobody gets room while the demands of apps are outdated: it could be the room that one of them needs now.
+    fn awaits_service_engine(&mut self, inputs: &Inputs<'_>, now: ClusterTime) -> bool {
+        let is_outdated = inputs.apps.as_ref().is_some_and(|it| it.is_outdated);
+        self.outdated_since = is_outdated.then(|| self.outdated_since.unwrap_or(now));
+        self.outdated_since
+            .is_some_and(|since| now.since(since) < OUTDATED_WAIT_MAX)
     }
 
     fn forget_last_plan(&mut self) {
@@ -234,4 +253,26 @@ fn are_pools_in_use(state: &State, runs: Option<&RunDemands<'_>>) -> bool {
     }
     runs.is_some_and(|runs| runs.uses_pools)
         || state.role_configs().any(|config| config.pool.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::fixture::{Site, Work};
+
+    #[test]
+    fn nobody_gets_room_for_a_second_while_the_demands_of_apps_are_outdated() {
+        let mut site = Site::new(&["cpus:2"]);
+        site.are_apps_outdated = true;
+        site.want(Work::run("render", 1, 1));
+        site.settle();
+        assert_eq!(site.running(), json!({}));
+        site.wait(1);
+        assert_eq!(site.running(), json!({"render": 1}));
+
+        site.want(Work::run("sync", 1, 1));
+        site.settle();
+        assert_eq!(site.running(), json!({"render": 1, "sync": 1}));
+    }
 }

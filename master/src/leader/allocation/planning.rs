@@ -48,6 +48,8 @@ pub(super) struct AllocationRounds {
     pub(super) planner: Planner,
     /// Until this time the demands of the engines are left out.
     engines_paused_until: ClusterTime,
+    /// The last round, if the planner has postponed it.
+    postponed: Option<DueRound>,
 }
 
 impl AllocationRounds {
@@ -56,6 +58,8 @@ impl AllocationRounds {
         let Some(now) = leader.consensus.cluster_time() else {
             return RoundPlan::default();
         };
+        let combined = self.postponed.take().map(|it| it.followed_by(round));
+        let round = combined.as_ref().unwrap_or(round);
         let started = Instant::now();
         let waited = started.saturating_duration_since(round.since);
         mesos::ALLOCATION_RUN_LATENCY.record(waited);
@@ -105,6 +109,7 @@ impl AllocationRounds {
 
         let planning_start = Instant::now();
         let mut plan = self.run_planner(leader, inputs, view, now);
+        self.postponed = plan.is_postponed.then(|| round.clone());
         let mut offers = std::mem::take(&mut plan.offers);
         limit_if_overloaded(leader, &mut offers);
         leader.decline_history().record_offers(&offers);

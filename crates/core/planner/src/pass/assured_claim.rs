@@ -17,13 +17,14 @@ use std::cmp::Reverse;
 
 use regency_resources::Milli;
 
-use super::Pass;
 use super::decisions::RoomSource;
 use super::lane::LaneState;
 use super::queue::LaneIndex;
+use super::{POSTPONEMENT_MAX, Pass};
 use crate::cluster::{Horizon, PoolName};
 use crate::demand::{BidStatus, EffectiveBid};
 use crate::placement::Placement;
+use crate::preemption::Kills;
 use crate::remaining_quota::RemainingQuota;
 use crate::room_rules::{AvoidedOffers, RoomRules};
 
@@ -83,8 +84,14 @@ impl<'a> Pass<'_, 'a> {
         lane_index: LaneIndex,
         role: &'a str,
         placement: &Placement,
-        source: RoomSource,
+        kills: Kills,
     ) {
+        let source = match kills.is_empty() {
+            true => RoomSource::FreeSoon,
+            false => RoomSource::Preemption,
+        };
+        self.postpone_if_launches_lose_room(lane_index, role, placement);
+        let is_postponed = self.postpones_assured_claims();
         let lane = &self.queue.lanes[lane_index];
         let Some(demand) = &lane.current_demand else {
             return;
@@ -114,8 +121,14 @@ impl<'a> Pass<'_, 'a> {
         // An earlier claim, with which the same app or run waited for tasks of jobs to end, is no longer needed.
         self.cluster
             .release_waiting_claim_of(&demand.owner, &whole_room);
-        self.decisions
-            .add_assured_claim(demand, role, claimed_room, bid, source);
+        // The owner has found room, so its bid has not lost, even if the claim is left to a later pass.
+        self.decisions.forget_losing_bids(&demand.owner);
+        if !is_postponed {
+            self.decisions
+                .add_preemptions(&self.cluster, kills, Some(&demand.owner));
+            self.decisions
+                .add_assured_claim(demand, role, claimed_room, bid, source);
+        }
         // If the run has bid for more tasks than it has claimed, its bid also counts as a losing bid. The highest losing
         // bid sets the price that the other winners in the pool pay.
         if let Some(bid) = bid
@@ -133,6 +146,33 @@ impl<'a> Pass<'_, 'a> {
         for (node_index, resources) in claimed_tasks {
             self.add_to_fair_shares(lane_index, role, *node_index, resources);
         }
+    }
+
+    /// A stored claim takes the room that is free now, even if other room is coming for it. It must therefore wait for
+    /// the launches of earlier turns, unless there is enough for both.
+    fn postpone_if_launches_lose_room(
+        &mut self,
+        lane_index: LaneIndex,
+        role: &str,
+        placement: &Placement,
+    ) {
+        let pool = PoolName::from_role(role);
+        let room = self.room_needed_beyond_predecessor(lane_index, placement);
+        let rules = self.room_rules(lane_index).for_launch();
+        let is_free_now = |(node_index, part)| {
+            let free = self.cluster.usable_room(node_index, pool, rules);
+            free.contains(&part)
+        };
+        if self.would_rescind_launches(pool, &room) && !room.into_iter().all(is_free_now) {
+            let since = self.previous_timers.postponed_assured_claims;
+            self.memory.timers.postponed_assured_claims = Some(since.unwrap_or(self.now));
+        }
+    }
+
+    /// Whether the remaining assured claims of this pass, and their kills, hold only in its model.
+    pub(super) fn postpones_assured_claims(&self) -> bool {
+        let since = self.memory.timers.postponed_assured_claims;
+        since.is_some_and(|since| self.now.since(since) < POSTPONEMENT_MAX)
     }
 
     /// How many of the fitting tasks to claim: half, while another pool of the same precedence waits. If
@@ -157,4 +197,28 @@ fn pay_if_priced(lane: &LaneState<'_>, role: &str, n_tasks: usize) -> Option<Eff
     };
     bidder.pay(role, bid.rate, n_tasks);
     Some(bid)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn a_run_that_preempts_leaves_the_free_room_to_an_earlier_turn() {
+        let mut site = Site::new(&["cpus:2"]);
+        site.set_pool(Pool {
+            priority: 90,
+            ..Pool::new("ml")
+        });
+        site.want(Work::run("render", 1, 1).in_role("batch").preemptible());
+        site.settle();
+        site.want(Work::run("first", 1, 1).in_role("ml"));
+        site.want(Work::run("second", 1, 1).in_role("ml"));
+        site.round();
+        assert_eq!(site.running(), json!({"first": 1, "render": 1}));
+        site.settle();
+        assert_eq!(site.running(), json!({"first": 1, "second": 1}));
+    }
 }

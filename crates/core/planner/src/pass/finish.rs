@@ -21,7 +21,7 @@ use super::{OFFER_WAIT_MAX, Pass, PoolProgress};
 /// a backlog is waiting for.
 const BACKLOG_WAIT_MAX: DurationMs = DurationMs::from_secs(1);
 /// The pause after a pass that has left something for the next one to decide.
-const URGENT_PAUSE: DurationMs = DurationMs(10);
+pub(crate) const URGENT_PAUSE: DurationMs = DurationMs(10);
 /// The pause while an app or run waits for an outside framework to give back room that was offered to it. It is a
 /// fraction of the time limit of that wait, so that a pass follows soon after the limit is reached.
 const OFFER_WAIT_PAUSE: DurationMs = DurationMs(OFFER_WAIT_MAX.0 / 4);
@@ -104,7 +104,8 @@ impl Pass<'_, '_> {
         // Room that a claim gave up during this pass is handed out only in the next, in the proper order.
         let has_released_room = !self.cluster.released_claims.is_empty();
         // A claim is not stored while that would rescind offers that tasks are about to launch on.
-        let has_postponed_claims = !timers.postponed_claims.is_empty();
+        let has_postponed_claims =
+            !timers.postponed_claims.is_empty() || self.postpones_assured_claims();
         // The room of an ended instance is withheld briefly, until the engine of apps has seen that it ended.
         let is_withheld = |since: &ClusterTime| self.now.since(*since) < UNSEEN_END_MAX;
         has_released_room || has_postponed_claims || timers.unseen_ends.values().any(is_withheld)

@@ -45,17 +45,9 @@ impl<'a> Pass<'_, 'a> {
         let Some(demand) = &self.queue.lanes[lane_index].current_demand else {
             return LaunchResult::NoRoom;
         };
-        // The claims of a pass are stored before its offers, and take free room even if tasks were preempted for them.
-        // An instance that goes first on its agent therefore launches through a claim of its own.
-        let goes_first = demand.n_tied_to_agents > 0 && self.may_claim;
-        if goes_first && self.decisions.try_count_restart(&demand.owner) {
-            self.decisions
-                .add_restart(&demand.owner, role, node_index, &resources);
-        } else {
-            let n_tasks = 1;
-            self.decisions
-                .add_offer(&demand.owner, role, node_index, &resources, n_tasks);
-        }
+        let n_tasks = 1;
+        self.decisions
+            .add_offer(&demand.owner, role, node_index, &resources, n_tasks);
         self.count_launch(lane_index, role, node_index, &resources);
         let remaining = self.queue.lanes[lane_index].current_demand.as_ref();
         if remaining.is_some_and(|demand| demand.count == 0) {

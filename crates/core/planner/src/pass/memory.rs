@@ -51,6 +51,8 @@ pub(crate) struct Timers {
     /// For each demand, since when the planner has put off storing its new or changed claim. The planner does so for a
     /// limited time if the claim would rescind offers that tasks are about to launch on.
     pub(super) postponed_claims: BTreeMap<Owner, ClusterTime>,
+    /// Since when some new assured claim would have done so. Such claims are postponed together, to keep their order.
+    pub(super) postponed_assured_claims: Option<ClusterTime>,
     /// The ending or ended instances whose room the pass has already considered keeping for their replacements. The
     /// next pass uses this to recognize newly vacated room, and serves the apps with such room first.
     pub(super) counted_vacated_tasks: BTreeSet<TaskKey>,

@@ -53,6 +53,7 @@ use regency_types::{ClusterTime, DurationMs};
 
 use self::decisions::Decisions;
 pub use self::decisions::{Award, Plan};
+pub(crate) use self::finish::URGENT_PAUSE;
 pub(crate) use self::memory::PassMemory;
 use self::memory::Timers;
 pub(crate) use self::outline::{PassInput, run};
@@ -63,6 +64,9 @@ use crate::shape::Shape;
 
 /// For how long a demand awaits the offers of outside frameworks before it takes a worse agent, or rescinds them.
 const OFFER_WAIT_MAX: DurationMs = DurationMs::from_secs(1);
+/// Storing a claim rescinds offers, so it is postponed while tasks are about to launch on them. In a busy pool that
+/// may be so in every pass. After this time the claim is stored anyway.
+const POSTPONEMENT_MAX: DurationMs = DurationMs::from_secs(1);
 /// Most tasks that one pass launches.
 const LAUNCHES_MAX: usize = 1_024;
 
@@ -137,6 +141,15 @@ impl Pass<'_, '_> {
         }
         parts.retain(|_, it| !it.is_empty());
         parts
+    }
+
+    /// Storing a claim rescinds the offers on its agents, and those that count against its pool's limit.
+    fn would_rescind_launches(&self, pool: PoolName<'_>, claimed_room: &RoomByNode) -> bool {
+        let has_limits = !self.cluster.account(pool).quota.limits.is_empty();
+        let mut launches = self.cluster.pending_launches.iter();
+        launches.any(|(node_index, launch_pool)| {
+            claimed_room.contains_key(node_index) || (has_limits && *launch_pool == pool)
+        })
     }
 
     /// Keeps `claimed_room` out of the allocator's offers. `stored_room` is what an earlier pass has stored

@@ -5,15 +5,16 @@
 use super::Pass;
 use super::queue::LaneIndex;
 use crate::placement::Placement;
+use crate::preemption::Kills;
 
 impl<'a> Pass<'_, 'a> {
-    /// Plans kills in the first of `roles` where they make room. Returns that role, and where the
-    /// demand then fits. With `None`, nothing is killed.
+    /// Chooses victims in the first of `roles` where they make room. Returns that role, where the demand then fits, and
+    /// the kills, which the model now counts.
     pub(super) fn try_preempt(
         &mut self,
         lane_index: LaneIndex,
         roles: &[&'a str],
-    ) -> Option<(&'a str, Placement)> {
+    ) -> Option<(&'a str, Placement, Kills)> {
         let lane = &self.queue.lanes[lane_index];
         let demand = lane.current_demand.as_ref()?;
         // The freed room is held for the demand by a claim, so a pass that makes no claims must not kill.
@@ -45,9 +46,7 @@ impl<'a> Pass<'_, 'a> {
                     .apps_that_preempted
                     .insert(demand.owner.clone(), self.now);
             }
-            self.decisions
-                .add_preemptions(&self.cluster, kills, Some(&demand.owner));
-            return Some((*role, placement));
+            return Some((*role, placement, kills));
         }
         None
     }

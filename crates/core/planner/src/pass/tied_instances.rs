@@ -5,7 +5,7 @@ use super::Pass;
 use super::launch::LaunchResult;
 use super::queue::LaneIndex;
 use crate::cluster::{PoolName, QuotaConsumer};
-use crate::demand::UnseenDemand;
+use crate::demand::NewAgentDemand;
 
 impl<'a> Pass<'_, 'a> {
     /// Launches such instances wherever there is room now. An instance without room waits for its ordinary
@@ -35,7 +35,8 @@ impl<'a> Pass<'_, 'a> {
         lane.open_roles.first().map(|open_role| open_role.role)
     }
 
-    pub(super) fn withhold_for_unseen_demand(&mut self, demand: &UnseenDemand<'a>) {
+    /// Keeps room for an app with `everyAgent` on an agent so new that no instance has been requested for it yet.
+    pub(super) fn withhold_on_new_agent(&mut self, demand: &NewAgentDemand<'a>) {
         let Some(node_index) = self.cluster.usable_node_index_of(demand.agent) else {
             return;
         };
@@ -73,7 +74,7 @@ mod tests {
         });
         site.want(Work::run("sync", 1, 1).in_role("ml"));
         site.round();
-        assert_eq!(site.running(), json!({"db": 1}));
+        assert_eq!(site.running(), json!({"db": 1, "render": 1}));
         site.settle();
         assert_eq!(site.running(), json!({"db": 1, "sync": 1}));
     }

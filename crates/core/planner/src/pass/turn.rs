@@ -14,12 +14,12 @@
 
 use regency_allocator::{Stage, Turn};
 
-use super::decisions::RoomSource;
 use super::lane::LaneState;
 use super::launch::LaunchResult;
 use super::queue::LaneIndex;
 use super::{LAUNCHES_MAX, Pass, PoolProgress};
 use crate::cluster::{Cluster, Horizon, PoolName};
+use crate::preemption::Kills;
 
 /// The work budget of one pass, in visits of an agent. The pools share it equally, so that a long
 /// queue starves no other pool.
@@ -205,7 +205,7 @@ impl<'a> Pass<'_, 'a> {
     /// Takes the first step that is possible: claim, wait for offers, preempt, or wait for jobs to end.
     fn search_later_room(&mut self, lane_index: LaneIndex, roles: &[&'a str]) -> SearchOutcome {
         if let Some((role, placement)) = self.place_for_assured_claim(lane_index, roles) {
-            self.make_assured_claim(lane_index, role, &placement, RoomSource::FreeSoon);
+            self.make_assured_claim(lane_index, role, &placement, Kills::new());
             return SearchOutcome::ClaimedFreeRoom;
         }
         if let Some((role, placement)) = self.place_for_offer_wait(lane_index, roles) {
@@ -214,8 +214,8 @@ impl<'a> Pass<'_, 'a> {
         }
         self.cache_if_fits_nowhere_soon(lane_index, roles);
         let freed_room = self.try_preempt(lane_index, roles);
-        if let Some((role, placement)) = freed_room {
-            self.make_assured_claim(lane_index, role, &placement, RoomSource::Preemption);
+        if let Some((role, placement, kills)) = freed_room {
+            self.make_assured_claim(lane_index, role, &placement, kills);
             return SearchOutcome::Preempted;
         }
         for role in roles {

@@ -25,7 +25,7 @@ use regency_types::{AgentId, ClusterTime, Generation, WallTime};
 use super::vacancy::Vacancy;
 use crate::rollout::InstanceScope;
 use crate::volume::VolumeSet;
-use crate::{AcceptedRoles, Catalog, Definition, PathId, Version};
+use crate::{AcceptedRoles, Catalog, Definition, PathId};
 
 /// Instances that an app lacks.
 #[derive(Debug, Clone)]
@@ -49,8 +49,6 @@ pub struct Demand {
     pub(super) awaits_document_writes: bool,
     /// The number of the cluster's latest launch when the instances were counted. Later launches reduce the demand.
     pub(super) generation_when_counted: Generation,
-    /// The app's newest version at that time.
-    pub(super) version_when_counted: Option<Version>,
 
     // Where the new instances may run.
     /// With `everyAgent`, the agents that it is for.

@@ -187,7 +187,7 @@ impl Engine {
         WaitingApps {
             demands: self.queue.values().cloned().collect(),
             volumes_to_destroy,
-            state_seen_by_engine: catalog.state.clone(),
+            seen: catalog.clone(),
             target_agents: catalog
                 .every_agent_apps
                 .iter()

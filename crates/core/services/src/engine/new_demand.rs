@@ -63,7 +63,6 @@ impl Reconciler<'_, '_> {
             shape_digest: 0,
             // The number of the cluster's latest launch. Later launches of these instances reduce the demand.
             generation_when_counted: Generation(self.inputs.catalog.state.counters().generation),
-            version_when_counted: service.definition().map(|it| it.version),
         }
     }
 

@@ -7,13 +7,11 @@
 //! the engine has not requested yet.
 
 use std::cell::LazyCell;
-use std::sync::Arc;
 
 use imbl::ordset::DiffItem;
-use regency_planner::{AppDemands, Owner, UnseenDemand, VolumeDemand};
+use regency_planner::{AppDemands, NewAgentDemand, Owner, VolumeDemand};
 use regency_types::ClusterTime;
 
-use super::Demand;
 use super::waiting::WaitingApps;
 use crate::{Catalog, shape};
 
@@ -42,61 +40,22 @@ pub fn demands<'a>(
         agent: &set.agent,
         resources: &set.resources,
     });
-    let mut unseen = waiting.on_new_agents(catalog);
-    unseen.extend(
-        waiting
-            .demands
-            .iter()
-            .flat_map(|it| it.unseen_growth(catalog, region)),
-    );
     Some(AppDemands {
         hosts: Some(&catalog.hosts),
         lanes: lanes.collect(),
         volumes: volumes.collect(),
-        unseen,
+        new_agents: waiting.on_new_agents(catalog),
         // By comparing this with the current state, the planner finds the instances that have ended since the round.
-        state_seen_by_engine: Some(&waiting.state_seen_by_engine),
+        state_seen_by_engine: Some(&waiting.seen.state),
+        is_outdated: waiting.is_outdated_in(catalog),
     })
-}
-
-impl Demand {
-    /// What the instances that return to their volumes need beyond this demand, if the app has changed since the round.
-    fn unseen_growth<'a>(
-        &'a self,
-        catalog: &'a Catalog,
-        region: Option<&str>,
-    ) -> Vec<UnseenDemand<'a>> {
-        if self.idle_volumes.is_empty() {
-            return Vec::new();
-        }
-        let newest = catalog.definition(&self.definition.app.id);
-        let Some(newest) = newest.filter(|it| Some(it.version) != self.version_when_counted) else {
-            return Vec::new();
-        };
-        let next = Self {
-            definition: Arc::clone(newest),
-            ..self.clone()
-        };
-        let next_shape = next.launch_shape(catalog, region);
-        let shape = self.launch_shape(catalog, region);
-        let growth = self.idle_volumes.iter().filter_map(|set| {
-            let fit = |shape| catalog.fit_on_agent(shape, &set.agent, None).ok();
-            let requested = fit(&shape).filter(|_| self.n_requested() > 0);
-            Some(UnseenDemand {
-                role: &newest.app.role,
-                agent: &set.agent,
-                resources: fit(&next_shape)?.saturating_sub(&requested.unwrap_or_default()),
-            })
-        });
-        growth.collect()
-    }
 }
 
 impl WaitingApps {
     /// An app with `everyAgent` runs one instance on each matching agent. Returns the instances that the engine will
     /// request in its next round, on agents that have joined or begun to match since its last one.
     /// The planner withholds their resources; otherwise other work could fill such an agent first.
-    fn on_new_agents<'a>(&self, catalog: &'a Catalog) -> Vec<UnseenDemand<'a>> {
+    fn on_new_agents<'a>(&self, catalog: &'a Catalog) -> Vec<NewAgentDemand<'a>> {
         let mut demands = Vec::new();
         for (id, earlier_targets) in &self.target_agents {
             let Some(service) = catalog.service(id) else {
@@ -127,7 +86,7 @@ impl WaitingApps {
                     && !has_instance(agent)
                     && let Ok(resources) = catalog.fit_on_agent(&shape, agent, replaced_instance)
                 {
-                    demands.push(UnseenDemand {
+                    demands.push(NewAgentDemand {
                         role: &definition.app.role,
                         agent,
                         resources,

@@ -3,11 +3,11 @@
 //! A `Demand` is an app's request to launch instances. A demand with a `hold`, such as a backoff, requests no offers
 //! for now. The planner and the scaler read this snapshot, and may have a newer state than the round had.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdSet;
 use regency_planner::PendingTasks;
-use regency_state::State;
 use regency_types::{AgentId, Generation};
 
 use super::{Demand, LaunchHold};
@@ -20,8 +20,8 @@ pub struct WaitingApps {
     pub(super) demands: Vec<Demand>,
     /// The engine can destroy a volume only through an offer of it, so these also wait for the planner.
     pub(super) volumes_to_destroy: Vec<Arc<VolumeSet>>,
-    /// The replicated state from which the round computed `demands`.
-    pub(super) state_seen_by_engine: State,
+    /// The catalog from which the round computed `demands`.
+    pub(super) seen: Catalog,
     /// For each app with `everyAgent`, the agents that should have had an instance in that round.
     pub(super) target_agents: Vec<(PathId, OrdSet<AgentId>)>,
     /// The default for apps that set no `acceptedResourceRoles`.
@@ -66,6 +66,32 @@ impl WaitingApps {
         self.volumes_to_destroy != earlier.volumes_to_destroy
             || self.target_agents != earlier.target_agents
             || !summaries.eq(earlier_summaries)
+            || earlier.is_outdated_in(&self.seen)
+    }
+
+    /// Whether an app with a demand has changed since the round, or an instance has ended that a demand waits for.
+    pub(super) fn is_outdated_in(&self, catalog: &Catalog) -> bool {
+        let mut awaiting_ends = BTreeSet::new();
+        for demand in &self.demands {
+            let id = &demand.definition.app.id;
+            let [seen, current] = [&self.seen, catalog].map(|it| {
+                let service = it.service(id)?;
+                Some((service.definition().map(Arc::as_ptr), &service.rollout))
+            });
+            if seen != current {
+                return true;
+            }
+            if demand.n_lacking > demand.count {
+                awaiting_ends.insert(id);
+            }
+        }
+        !awaiting_ends.is_empty()
+            && catalog.state.tasks_since(&self.seen.state).any(|change| {
+                let has_ended = change.after.is_none_or(|task| task.is_terminal());
+                let task = change.before.filter(|it| has_ended && !it.is_terminal());
+                task.and_then(|it| self.seen.instances.get(&it.key.task))
+                    .is_some_and(|it| awaiting_ends.contains(it.app()))
+            })
     }
 
     /// The tasks for which the scaler may add machines. `region` is that of the masters.

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use regency_services::PathId;
 use regency_state::Command;
 use regency_types::WallTime;
-use regency_workload::{Unrestricted, framework};
+use regency_workload::framework;
 
 use super::checkpoint::Checkpoint;
 use super::oracle::{Claim, Cluster, Demand, Origin, Task, demands, snapshot};
@@ -31,8 +30,6 @@ pub(super) struct RankingChecker {
     /// The waiting claims that runs have had in this tick, by owner and host. Smaller work may start beside them.
     run_claims: BTreeMap<(String, String), Claim>,
     last_failures: BTreeMap<AppName, WallTime>,
-    /// The wanted instances of each app, and the memory of one, at the end of the last tick.
-    sizes: BTreeMap<PathId, (u32, f64)>,
 }
 
 impl Checker for RankingChecker {
@@ -71,37 +68,18 @@ impl RankingChecker {
         let checkpoint = has_rivals.then(|| Checkpoint::read(world)).flatten();
         let current = checkpoint.map(|it| (it, demands(world)));
         let previous = std::mem::replace(&mut self.previous, current);
-        // The planner hears of a smaller demand from the service engine, one round after its commit.
-        let has_shrunk = self.update_sizes(world);
         if let (Some((before, waited)), Some((after, waiting))) = (previous, &self.previous)
             && !waiting.is_empty()
             && !world.exempt_if(
                 !after.follows(&before),
                 "W4: the order, across a change of leader or agents",
             )
-            && !world.exempt_if(has_shrunk, "W4: the order, when an app shrinks")
         {
             for demand in waiting.iter().filter(|it| waited.contains(it)) {
                 self.check(world, &before.cluster, &after.cluster, demand)?;
             }
         }
         Ok(())
-    }
-
-    /// Returns whether an app wants fewer or smaller instances than before.
-    fn update_sizes(&mut self, world: &World) -> bool {
-        let mut has_shrunk = false;
-        for (service, definition) in world.masters.apps.apps(&Unrestricted) {
-            let app = &definition.app;
-            // Behind a gate, the published version is launched too.
-            let published = service
-                .published_version()
-                .map_or(definition, AsRef::as_ref);
-            let size = (app.instances, app.mem.max(published.app.mem));
-            let before = self.sizes.insert(app.id.clone(), size);
-            has_shrunk |= before.is_some_and(|(count, mem)| count > size.0 || mem > size.1);
-        }
-        has_shrunk
     }
 
     fn check(
@@ -162,15 +140,13 @@ impl RankingChecker {
         };
         world.count("W4: lower-ranked work starts while other work waits");
         let mut alternative = after.without(has_passed);
-        let has_ended = |owner: &String| after.claims.iter().all(|it| it.owner != *owner);
-        let ended_claims = before.claims.iter().filter(|it| has_ended(&it.owner));
-        let is_interim = |it: &&Claim| {
-            has_ended(&it.owner)
-                && before
-                    .claims
-                    .iter()
-                    .all(|earlier| earlier.owner != it.owner)
+        // A claim that has ended or moved in this tick may have held its room when the task started.
+        let lacks = |cluster: &Cluster, claim: &Claim| {
+            let mut claims = cluster.claims.iter();
+            !claims.any(|it| it.owner == claim.owner && it.allocation.host == claim.allocation.host)
         };
+        let ended_claims = before.claims.iter().filter(|it| lacks(after, it));
+        let is_interim = |it: &&Claim| lacks(after, it) && lacks(before, it);
         let interim_claims = self.run_claims.values().filter(is_interim);
         alternative
             .claims

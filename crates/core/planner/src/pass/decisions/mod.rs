@@ -60,7 +60,7 @@ pub(super) struct Decisions<'a> {
     /// The number of calls of `add_offer`, which is limited in each pass. Several calls can share an entry of
     /// `launches`.
     pub(super) n_launches: usize,
-    /// The launches through a claim: in kept room, or of instances that are tied to agents.
+    /// The launches in kept room.
     restarts: BTreeMap<Owner, OwnedRoom<'a>>,
     /// The instances that may stop, because their successors have room.
     stops: BTreeMap<Owner, StopPermission>,
@@ -170,17 +170,6 @@ impl<'a> Decisions<'a> {
             .add(node_index, resources, 1);
     }
 
-    /// Counts a launch for `add_restart` that has no kept room. Returns false if the limits on claims forbid it.
-    pub(super) fn try_count_restart(&mut self, owner: &Owner) -> bool {
-        let n_parts = self.restarts.get(owner).map_or(0, |it| it.parts.len());
-        if n_parts >= bounds::CLAIM_AGENTS_MAX || self.has_too_much_kept_room() {
-            return false;
-        }
-        self.n_kept_rooms += usize::from(n_parts == 0);
-        self.n_kept_instances += 1;
-        true
-    }
-
     /// Adds parts to the kept room of an app, up to the number of agents that one claim may have.
     pub(super) fn add_kept_room(&mut self, owner: &Owner, role: &'a str, parts: RoomByNode) {
         for (node_index, resources) in parts {
@@ -280,8 +269,6 @@ impl<'a> Decisions<'a> {
         bid: Option<EffectiveBid>,
         source: RoomSource,
     ) {
-        // The owner has found room, so its bid has not lost, even if the claim is left to a later pass.
-        self.losing_bids.remove(&demand.owner);
         let is_app = demand.owner.as_app().is_some();
         let is_over_budget =
             || self.is_log_entry_full() || (is_app && self.has_too_much_kept_room());
@@ -309,6 +296,10 @@ impl<'a> Decisions<'a> {
     pub(super) fn add_waiting_claim(&mut self, owner: &Owner, role: &'a str, parts: RoomByNode) {
         self.waiting_claims
             .push((owner.clone(), OwnedRoom::new(role, parts)));
+    }
+
+    pub(super) fn forget_losing_bids(&mut self, owner: &Owner) {
+        self.losing_bids.remove(owner);
     }
 
     pub(super) fn record_losing_bid(

@@ -77,9 +77,10 @@ impl<'a> Pass<'_, 'a> {
             .into_iter()
             .partition(|app| self.has_tied_instances(app.lane_index));
         self.launch_successors_and_record_room(tied);
-        // Other work could fill an agent before the engine has requested what must run there.
-        for demand in &apps.unseen {
-            self.withhold_for_unseen_demand(demand);
+        // An agent may be so new that the engine has not requested its instances of apps on every agent yet. Their room is
+        // withheld, because other work could otherwise fill the agent first.
+        for demand in &apps.new_agents {
+            self.withhold_on_new_agent(demand);
         }
         self.launch_tied_instances();
 

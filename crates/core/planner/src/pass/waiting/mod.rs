@@ -17,20 +17,15 @@ mod readiness;
 mod selection;
 
 use regency_resources::Quantities;
-use regency_types::DurationMs;
 
 use super::memory::continue_timer;
 use super::queue::LaneIndex;
-use super::{Pass, UnservedDemand};
+use super::{POSTPONEMENT_MAX, Pass, UnservedDemand};
 use crate::cluster::{Horizon, PoolName, RoomByNode, WaitingClaim};
 use crate::demand::BidStatus;
 use crate::owner::Owner;
 use crate::remaining_quota::{RemainingQuota, Shortage};
 use crate::room_rules::{AvoidedClaims, RoomRules};
-
-/// Storing a claim rescinds offers, so it is postponed while tasks are about to launch on them. In a busy pool that
-/// may be so in every pass. After this time the claim is stored anyway.
-const POSTPONEMENT_MAX: DurationMs = DurationMs::from_secs(1);
 
 #[derive(PartialEq, Eq)]
 enum ClaimOutcome {
@@ -206,7 +201,7 @@ impl<'a> Pass<'_, 'a> {
     /// to a later pass.
     fn store_or_postpone(&mut self, role: &'a str, claim: &WaitingClaim, stored_room: &RoomByNode) {
         let has_changed = claim.parts != *stored_room;
-        if has_changed && self.would_rescind_launches(PoolName::from_role(role), claim) {
+        if has_changed && self.would_rescind_launches(PoolName::from_role(role), &claim.parts) {
             // The timer runs from the first of the consecutive passes that have postponed this claim.
             let postponed_for = continue_timer(
                 &self.previous_timers.postponed_claims,
@@ -220,15 +215,6 @@ impl<'a> Pass<'_, 'a> {
         }
         self.decisions
             .add_waiting_claim(&claim.owner, role, claim.parts.clone());
-    }
-
-    /// Storing a claim rescinds the offers on its agents, and those that count against its pool's limit.
-    fn would_rescind_launches(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
-        let has_limits = !self.cluster.account(pool).quota.limits.is_empty();
-        let mut launches = self.cluster.pending_launches.iter();
-        launches.any(|(node_index, launch_pool)| {
-            claim.parts.contains_key(node_index) || (has_limits && *launch_pool == pool)
-        })
     }
 
     /// Notes that a lane has work that waits without a claim, so that the new claims of lower pools
