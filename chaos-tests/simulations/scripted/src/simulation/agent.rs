@@ -152,6 +152,7 @@ impl World {
                 checkpoint.command_seq =
                     adoption.map_or(checkpoint.command_seq, |it| it.command_seq);
                 self.masters.leader.attached.insert(agent);
+                self.machines[at].last_attached = self.wall;
                 self.log_effect(format_args!("{} attaches", self.machines[at].name));
             }
             OutboundMessage::ResyncRequest { inventory } => {

@@ -189,6 +189,8 @@ pub(super) struct Machine {
     pub(super) has_destroy_order: bool,
     /// Its agent does not try to attach before this time.
     pub(super) attaches_at: WallTime,
+    /// When it last attached, and so reported what had ended before.
+    pub(super) last_attached: WallTime,
     /// The identity and the cursors of its agent.
     pub(super) checkpoint: AttachRequest,
     pub(super) processes: Vec<Process>,
@@ -218,6 +220,7 @@ impl Machine {
             is_marked_gone: false,
             has_destroy_order: false,
             attaches_at: WallTime(0),
+            last_attached: WallTime(0),
             checkpoint: empty_checkpoint(spec, epoch),
             processes: Vec::new(),
             volumes: BTreeSet::new(),

@@ -30,6 +30,8 @@ pub(super) struct DataChecker {
     last_release: Option<u64>,
     /// The count of the app when the launch of each task was decided.
     wanted_at_launch: BTreeMap<String, usize>,
+    /// The tasks that got a new volume while a problem was listed. Their app may be removed before they start.
+    listed_at_launch: BTreeSet<String>,
     /// The tasks that were launched without a new volume.
     resumed: BTreeSet<String>,
     /// The volumes on which a process has started.
@@ -97,6 +99,9 @@ impl Checker for DataChecker {
                     }
                     self.wanted_at_launch
                         .insert(task.task_id.value.clone(), count);
+                    if !self.resumed.contains(&task.task_id.value) && is_loss_listed(world) {
+                        self.listed_at_launch.insert(task.task_id.value.clone());
+                    }
                 }
             }
             Event::Starting(process) => self.check_start(world, process)?,
@@ -242,12 +247,17 @@ impl DataChecker {
         self.last_use.retain(|id, _| exists(id));
         let newest = self.last_use.values().max().copied().unwrap_or_default();
         self.last_use.insert(id.clone(), newest);
-        let problems = world.masters.problems(world.wall);
-        let is_listed = problems
-            .iter()
-            .any(|it| it.runbook.contains("volume") && it.message.contains(AppName::Db.path()));
+        let is_listed = match world.wanted(AppName::Db) {
+            Some(_) => is_loss_listed(world),
+            None => self.listed_at_launch.contains(process.spec.task.as_str()),
+        };
         require(is_listed, rule, || {
             format!("{process} starts on {id}, its data is on {newer:?}, and no problem is listed")
         })
     }
+}
+
+fn is_loss_listed(world: &World) -> bool {
+    let mut problems = world.masters.problems(world.wall).into_iter();
+    problems.any(|it| it.runbook.contains("volume") && it.message.contains(AppName::Db.path()))
 }

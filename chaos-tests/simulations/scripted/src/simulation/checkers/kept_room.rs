@@ -79,7 +79,10 @@ fn n_wanted_at_gate(world: &World, name: AppName) -> usize {
 
 fn n_running(world: &World, name: AppName) -> usize {
     let instances = world.instances(name).filter(|(machine, it)| {
-        it.signalled.is_none() && world.agent(machine).is_some_and(|it| it.is_active())
+        it.signalled.is_none()
+            && world
+                .agent(machine)
+                .is_some_and(|it| it.is_active() && it.spec.is_fit())
     });
     let mut hosts: Vec<_> = instances.map(|(machine, _)| &machine.name).collect();
     // A version with this constraint can use the room of only one of them on each host.

@@ -176,14 +176,16 @@ fn add_run_deviations(world: &World, all: &mut Vec<Deviation>) {
         {
             // Its own wait begins when the last of these has ended.
             let is_earlier = |it: &&regency_api::jobs::Run| {
-                it.job == run.job && it.due_ms.is_some() && it.due_ms < run.due_ms
+                // A backfill also waits for the runs that existed when it was ordered.
+                let is_before = it.due_ms < run.due_ms || it.created_ms <= run.created_ms;
+                it.job == run.job && it.due_ms.and(run.due_ms).is_some() && is_before
             };
             let n_ended = runs
                 .iter()
                 .filter(|it| it.finished_ms.is_some() && is_earlier(it))
                 .count();
             let what = format!(
-                "run {} of {} is {} without a process, after {} launches and {n_ended} earlier due times",
+                "run {} of {} is {} without a process, after {} launches and {n_ended} earlier runs",
                 run.id,
                 run.job,
                 run.state.name(),

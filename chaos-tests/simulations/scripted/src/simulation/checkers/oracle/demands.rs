@@ -122,10 +122,7 @@ pub(crate) fn app_demand(world: &World, name: AppName) -> Option<Demand> {
     }
     let instances: Vec<_> = world.instances(name).collect();
     let is_current = |it: &Process| it.app().is_some_and(|it| it.release == wanted.release);
-    let is_displaced = |machine: &Machine| {
-        let agent = world.agent(machine);
-        agent.is_some_and(|it| it.evacuation == Some(Evacuation::Drain))
-    };
+    let evacuation = |machine: &Machine| world.agent(machine)?.evacuation;
     if world.is_at_canary(name) {
         return missing_instance(world, wanted.canaries(), is_current);
     }
@@ -139,11 +136,14 @@ pub(crate) fn app_demand(world: &World, name: AppName) -> Option<Demand> {
     let current: Vec<_> = instances.iter().filter(|(_, it)| is_current(it)).collect();
     let is_complete =
         instances.len() == wanted.instances && instances.iter().all(|(_, it)| it.is_serving());
-    let displaced = instances.iter().find(|(machine, _)| is_displaced(machine));
-    // An old instance that must move gets its slot first.
+    let displaced = instances
+        .iter()
+        .find(|(machine, _)| evacuation(machine) == Some(Evacuation::Drain));
+    // An old instance that must move, also for maintenance, gets its slot first.
+    let must_move = instances.iter().any(|(it, _)| evacuation(it).is_some());
     let n_old_kept = world
         .old_version(name)
-        .map_or(0, |old| old.instances + usize::from(displaced.is_some()));
+        .map_or(0, |old| old.instances + usize::from(must_move));
     let has_slot = instances.len().max(current.len() + n_old_kept) < wanted.existing_max();
     let is_missing = current.len() < wanted.instances;
     let predecessor = match (is_missing, has_slot, displaced) {
@@ -315,12 +315,16 @@ fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
         }
     };
     let backs_off = run.attempts.iter().any(|it| {
+        // The delay begins when the masters learn of the end.
+        let mut machines = world.machines.iter();
+        let machine = machines.find(|machine| it.hostname.as_ref() == Some(&machine.name));
+        let attached = machine.map_or(0, |it| it.last_attached.0);
         // A gang also pauses after a preemption.
         it.state != RunState::Succeeded
             && (is_gang || it.state != RunState::Preempted)
             && it
                 .finished_ms
-                .is_some_and(|it| it + RETRY_DELAY_MS > world.wall.0)
+                .is_some_and(|it| it.max(attached) + RETRY_DELAY_MS > world.wall.0)
     });
     // The earlier run may be one that a restored backup lacks.
     let is_other_run = |it: &Process| {
