@@ -44,9 +44,6 @@ impl<'a> Pass<'_, 'a> {
         if !self.may_claim && !replaces_instance {
             return None;
         }
-        if self.awaits_service_engine() {
-            return None;
-        }
         let rules = RoomRules {
             offers: AvoidedOffers::NotRescindable,
             ..self.room_rules(lane_index)

@@ -102,12 +102,17 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
     pass.enqueue_lanes(run_lanes, overloaded);
     // The model counts all victims as killed. If some must wait for the next pass, no turns are given, since they would
     // count on that room.
-    let is_complete = are_all_kills_planned && pass.take_turns() == EndOfTurns::AllServed;
-    pass.finish(PassCoverage {
+    let is_postponed =
+        pass.awaits_service_engine() && pass.queue.pools_with_lanes().next().is_some();
+    let is_complete =
+        are_all_kills_planned && !is_postponed && pass.take_turns() == EndOfTurns::AllServed;
+    let mut result = pass.finish(PassCoverage {
         is_complete,
         has_backlog: overloaded.services || overloaded.jobs,
         are_runs_known,
-    })
+    });
+    result.plan.is_postponed = is_postponed;
+    result
 }
 
 impl<'a> Pass<'_, 'a> {

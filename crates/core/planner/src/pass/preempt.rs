@@ -23,7 +23,7 @@ impl<'a> Pass<'_, 'a> {
         if !is_allowed || self.decisions.is_log_entry_full() {
             return None;
         }
-        if self.awaits_service_engine() || self.fits_in_another_role(lane_index, roles) {
+        if self.fits_in_another_role(lane_index, roles) {
             return None;
         }
         let rules = self.room_rules(lane_index);

@@ -6,6 +6,7 @@ use super::launch::LaunchResult;
 use super::queue::LaneIndex;
 use crate::cluster::{PoolName, QuotaConsumer};
 use crate::demand::NewAgentDemand;
+use crate::preemption::Kills;
 
 impl<'a> Pass<'_, 'a> {
     /// Launches such instances wherever there is room now. An instance without room waits for its ordinary
@@ -19,9 +20,27 @@ impl<'a> Pass<'_, 'a> {
                 self.cluster.load_account(PoolName::from_role(role));
                 let result = self.launch(lane_index, role);
                 if !matches!(result, LaunchResult::Launched) {
+                    self.assure_waiting_claim(lane_index, role);
                     break;
                 }
             }
+        }
+    }
+
+    /// A launch avoids all claims, also the app's own. So the room that it has waited for becomes an assured claim.
+    fn assure_waiting_claim(&mut self, lane_index: LaneIndex, role: &'a str) {
+        let lane = &mut self.queue.lanes[lane_index];
+        let claim = self.cluster.waiting_claims.get(&PoolName::from_role(role));
+        let is_own = claim
+            .zip(lane.current_demand.as_ref())
+            .is_some_and(|(claim, demand)| claim.owner == demand.owner);
+        if !is_own {
+            return;
+        }
+        lane.build_shapes(&self.cluster);
+        if let Some((role, placement)) = self.place_for_assured_claim(lane_index, &[role]) {
+            self.make_assured_claim(lane_index, role, &placement, Kills::new());
+            self.queue.advance_to_next_demand(lane_index);
         }
     }
 
@@ -58,6 +77,26 @@ mod tests {
     use serde_json::json;
 
     use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn a_database_that_has_waited_for_jobs_goes_before_a_higher_pool() {
+        let mut site = Site::new(&["cpus:2"]);
+        site.set_pool(Pool {
+            priority: 90,
+            ..Pool::new("ml")
+        });
+        site.want(Work::run("render", 2, 1).in_role("batch"));
+        site.settle();
+        site.want(Work {
+            is_tied: true,
+            ..Work::app("db", 2, 1).in_role("web")
+        });
+        site.settle();
+        site.want(Work::run("sync", 1, 1).in_role("ml"));
+        site.end("render");
+        site.settle();
+        assert_eq!(site.running(), json!({"db": 1}));
+    }
 
     #[test]
     fn a_run_that_preempts_leaves_the_free_room_to_a_database() {

@@ -39,7 +39,7 @@ pub struct Plan {
     pub pause: Option<DurationMs>,
     /// Whether it launches as many tasks as one pass may, so that more may have room.
     pub is_at_launch_limit: bool,
-    /// Whether it is empty because the service engine is behind. The next round must cover its agents too.
+    /// Whether no turns were given, because the service engine is behind. The next round must cover its agents too.
     pub is_postponed: bool,
 }
 

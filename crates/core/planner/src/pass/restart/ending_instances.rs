@@ -71,9 +71,9 @@ impl<'a> Pass<'_, 'a> {
             .count_killed_instances_as_ending(agents, may_count_as_free);
     }
 
-    /// Whether new assured claims and preemption are postponed, because the service engine has not seen the end of an
-    /// instance. Otherwise its app could preempt jobs although its own room is only withheld, or a claim could take the
-    /// quota of the successor. All pools wait, which keeps their order, and for [`UNSEEN_END_MAX`] at most.
+    /// Whether turns are postponed, because the service engine has not seen the end of an instance. Otherwise its app
+    /// could preempt jobs although its own room is only withheld, or small work could pass work that fits only in that
+    /// room. All pools wait, which keeps their order, and for [`UNSEEN_END_MAX`] at most.
     pub(crate) fn awaits_service_engine(&self) -> bool {
         let since = self.memory.timers.any_unseen_end;
         since.is_some_and(|since| self.now.since(since) < UNSEEN_END_MAX)
