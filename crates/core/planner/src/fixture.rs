@@ -692,7 +692,10 @@ impl Site {
             may_borrow_guarantees: false,
             predecessor: None,
         };
-        Trial::new(self.cluster_for_status_queries()).preview(&tasks, &|_| true)
+        let preemptor = work.priority.map_or(Preemptor::App, Preemptor::Run);
+        let mut trial = Trial::new(self.cluster_for_status_queries());
+        let (obstacle, _) = trial.preempting(preemptor, |it| it.preview(&tasks, &|_| true));
+        obstacle
     }
 
     /// The number of tasks by name.

@@ -40,7 +40,11 @@ impl<'a> Trial<'a> {
             Preemptor::Run(priority) => Some(priority),
         };
         shapes.iter().find_map(|shape| {
-            let request = PlacementRequest::up_to(count, shape);
+            // One member of a gang may be within a guarantee that the whole gang exceeds.
+            let request = PlacementRequest {
+                required: count.saturating_sub(1) % tasks.gang_size.max(1) + 1,
+                ..PlacementRequest::up_to(count, shape)
+            };
             if !self.cluster.has_victims_for(request.pool(), run_priority) {
                 return None;
             }
@@ -172,6 +176,18 @@ impl<'a> Trial<'a> {
 #[cfg(test)]
 mod tests {
     use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn a_gang_preempts_by_its_guarantee_only_as_a_whole() {
+        let mut site = Site::new(&["cpus:2"]);
+        site.set_pool(Pool::new("team").guarantee("cpus:1").lending());
+        site.want(Work::run("render", 2, 1).in_role("batch").preemptible());
+        site.settle();
+        let work = Work::run("train", 1, 2).in_role("team");
+        assert_eq!(site.preview(&work), None);
+        let obstacle = site.preview_gangs(&work, 2).unwrap();
+        assert!(obstacle.starts_with("0 of 2 fit"), "{obstacle}");
+    }
 
     #[test]
     fn a_gang_must_spare_the_guarantees_of_others_as_a_whole() {
