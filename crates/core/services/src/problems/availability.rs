@@ -67,7 +67,18 @@ pub(super) fn degraded_message(
     {
         return Some(format!("app {id}: {shortage}"));
     }
-    let n_serving_newest = counts.up_to_date;
+    // With `everyAgent`, an instance on an agent that is out of use replaces none on another.
+    let n_serving_newest = if service.is_on_every_agent() {
+        let config = service.definition()?.config;
+        let serving = service
+            .instances()
+            .filter(|it| it.is_serving() && it.labels.config == config);
+        serving
+            .filter(|it| service.target_agents.contains(&it.task.agent))
+            .count()
+    } else {
+        counts.up_to_date
+    };
     let is_complete = n_serving_newest >= wanted && counts.unhealthy == 0;
     let has_other_cause = || {
         let status = service.status(catalog.state.wall());

@@ -46,6 +46,29 @@ fn an_agent_without_room_is_a_problem_and_holds_no_deployment() {
 }
 
 #[test]
+fn an_instance_on_a_drained_agent_hides_no_missing_one() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("exporter", exporter());
+    cluster.put("web", app(json!({"cpus": 1})));
+    cluster.settle();
+    let drained = cluster.tasks("exporter")[0].agent.clone();
+    evacuation::evacuate(
+        &mut cluster,
+        &drained,
+        Some(regency_state::model::Evacuation::Drain),
+    );
+    cluster.add_host("b");
+    cluster.attached.retain(|it| *it == drained);
+    cluster.settle();
+    let problems = problems::list(&cluster.catalog, &Unrestricted, cluster.now);
+    let mut messages = problems.iter().map(|it| &it.message);
+    assert!(
+        messages.any(|it| it.contains("/exporter serves with 0 of 1")),
+        "{problems:?}"
+    );
+}
+
+#[test]
 fn it_is_upgraded_in_place_a_quarter_at_a_time() {
     let mut cluster = Fixture::new(&["a", "b", "c", "d", "e", "f", "g", "h"]);
     cluster.put("exporter", exporter());
