@@ -329,6 +329,8 @@ impl World {
         if self.machines[at].is_sick() {
             self.log_effect(format_args!("{} drops {process}", self.machines[at].name));
             self.emit(Event::Dropping(&process));
+            let task = process.spec.task.clone();
+            self.machines[at].dropped.push((task, self.wall));
             process.update(
                 TaskState::Dropped,
                 Some(task_status::Reason::ContainerLaunchFailed),

@@ -11,7 +11,7 @@ use regency_leader_core::session::message::Launch;
 use regency_resources::{Resources, parse};
 use regency_state::model::{AgentSpec, FrameworkSpec};
 use regency_state::{ReportedUpdate, TaskSpec};
-use regency_types::{AgentEpoch, BootId, TaskState, Term, UpdateUuid, WallTime};
+use regency_types::{AgentEpoch, BootId, TaskId, TaskState, Term, UpdateUuid, WallTime};
 use regency_wire::abilities::{self, Ability};
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::task_status::Reason;
@@ -191,6 +191,8 @@ pub(super) struct Machine {
     pub(super) attaches_at: WallTime,
     /// When it last attached, and so reported what had ended before.
     pub(super) last_attached: WallTime,
+    /// The launches that it has dropped while it was sick.
+    pub(super) dropped: Vec<(TaskId, WallTime)>,
     /// The identity and the cursors of its agent.
     pub(super) checkpoint: AttachRequest,
     pub(super) processes: Vec<Process>,
@@ -221,6 +223,7 @@ impl Machine {
             has_destroy_order: false,
             attaches_at: WallTime(0),
             last_attached: WallTime(0),
+            dropped: Vec::new(),
             checkpoint: empty_checkpoint(spec, epoch),
             processes: Vec::new(),
             volumes: BTreeSet::new(),

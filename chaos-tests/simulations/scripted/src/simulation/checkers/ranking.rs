@@ -29,6 +29,8 @@ pub(super) struct RankingChecker {
     has_outside_offer: bool,
     /// The waiting claims that runs have had in this tick, by owner and host. Smaller work may start beside them.
     run_claims: BTreeMap<(String, String), Claim>,
+    /// The room that apps have kept in this tick, by owner and host.
+    kept_room: BTreeMap<(String, String), Claim>,
     last_failures: BTreeMap<AppName, WallTime>,
 }
 
@@ -38,10 +40,14 @@ impl Checker for RankingChecker {
             Event::Committing(Command::ExpireFilters(_)) => {}
             Event::Committing(command) => {
                 self.has_entries = true;
-                let waiting = snapshot::claims(&world.masters.state)
-                    .filter(|it| !it.is_assured && !it.owner.starts_with("app "));
-                self.run_claims
-                    .extend(waiting.map(|it| ((it.owner.clone(), it.allocation.host.clone()), it)));
+                for claim in snapshot::claims(&world.masters.state) {
+                    let key = (claim.owner.clone(), claim.allocation.host.clone());
+                    match (claim.owner.starts_with("app "), claim.is_assured) {
+                        (false, false) => self.run_claims.insert(key, claim),
+                        (true, true) => self.kept_room.insert(key, claim),
+                        _ => None,
+                    };
+                }
                 self.has_outside_offer |= matches!(command, Command::IssueOffers(it)
                     if it.plans.iter().any(|it| !framework::is_builtin_id(it.framework.as_str())));
                 let processes = world.machines.iter().flat_map(|it| &it.processes);
@@ -54,6 +60,7 @@ impl Checker for RankingChecker {
                 self.has_entries = false;
                 self.has_outside_offer = false;
                 self.run_claims.clear();
+                self.kept_room.clear();
                 return result;
             }
             _ => {}
@@ -151,6 +158,18 @@ impl RankingChecker {
         alternative
             .claims
             .extend(ended_claims.chain(interim_claims).cloned());
+        // So may kept room, beyond what the successors use of it.
+        for mut claim in self.kept_room.values().filter(is_interim).cloned() {
+            let kept = &mut claim.allocation;
+            let new_tasks = after.tasks.iter().filter(|it| is_new(it));
+            for task in new_tasks.filter(|it| claim.owner.starts_with(&it.owner)) {
+                if task.allocation.host == kept.host {
+                    kept.cpus = (kept.cpus - task.allocation.cpus).max(0);
+                    kept.mem = (kept.mem - task.allocation.mem).max(0);
+                }
+            }
+            alternative.claims.push(claim);
+        }
         let rule = match task.allocation.pool == demand.pool {
             true => "W4 passed in its pool",
             false => "W4 passed by another pool",

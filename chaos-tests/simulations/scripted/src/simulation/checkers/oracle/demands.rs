@@ -326,6 +326,12 @@ fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
                 .finished_ms
                 .is_some_and(|it| it.max(attached) + RETRY_DELAY_MS > world.wall.0)
     });
+    // A dropped launch is repeated after a delay too, but is no attempt.
+    let mut dropped = world.machines.iter().flat_map(|it| &it.dropped);
+    let backs_off = backs_off
+        || dropped.any(|(task, time)| {
+            time.0 + RETRY_DELAY_MS > world.wall.0 && task.as_str().contains(&run.id)
+        });
     // The earlier run may be one that a restored backup lacks.
     let is_other_run = |it: &Process| {
         let key = RunKey::from_task_id(it.spec.task.as_str());
