@@ -201,7 +201,13 @@ impl<'a> Pass<'_, 'a> {
     /// to a later pass.
     fn store_or_postpone(&mut self, role: &'a str, claim: &WaitingClaim, stored_room: &RoomByNode) {
         let has_changed = claim.parts != *stored_room;
-        if has_changed && self.would_rescind_launches(PoolName::from_role(role), &claim.parts) {
+        // The claim would also take the room of offers whose return an earlier turn awaits.
+        let is_awaited = claim.parts.keys().any(|node_index| {
+            let agent = &self.cluster.nodes[*node_index].agent.id;
+            self.decisions.awaited_agents.contains(agent)
+        });
+        let pool = PoolName::from_role(role);
+        if has_changed && (is_awaited || self.would_rescind_launches(pool, &claim.parts)) {
             // The timer runs from the first of the consecutive passes that have postponed this claim.
             let postponed_for = continue_timer(
                 &self.previous_timers.postponed_claims,
@@ -278,6 +284,19 @@ mod tests {
         assert_eq!(site.running(), json!({"first": 1}));
         let claims: Vec<_> = site.state.claims().map(|it| it.is_assured).collect();
         assert_eq!(claims, [false]);
+    }
+
+    #[test]
+    fn a_new_claim_does_not_take_the_offered_room_that_an_earlier_turn_awaits() {
+        let mut site = Site::new(&["cpus:4"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("blocker", 1, 2).in_role("p"));
+        site.settle();
+        site.offer_outside(0);
+        site.want(Work::app("web", 1, 1).in_role("p"));
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.round();
+        assert_eq!(site.state.claims().len(), 0);
     }
 
     #[test]
