@@ -2,10 +2,13 @@
 //! `relay` copies its data.
 
 mod balancer;
+mod delivery;
 mod limits;
 mod port;
 mod relay;
 
+#[cfg(test)]
+pub(crate) use delivery::until_delivered;
 pub(crate) use limits::Limits;
 pub(crate) use port::StablePort;
 pub(crate) use relay::set_socket_options;

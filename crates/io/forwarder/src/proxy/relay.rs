@@ -5,6 +5,7 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
@@ -15,6 +16,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
+use super::delivery::{until_a_peer_vanishes, until_delivered};
 use super::{Limits, ResetReason};
 
 const CHUNK_BYTES: usize = 128 << 10;
@@ -26,8 +28,7 @@ const SMALL_CHUNK_BYTES: usize = 4 << 10;
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 /// Checks for activity within one idle timeout.
 const IDLE_CHECKS: u32 = 8;
-/// With Linux' nine probes (tcp(7)), a vanished peer is noticed after 75 s. There is no `TCP_USER_TIMEOUT`, which
-/// would also end a connection whose receiver only pauses.
+/// With Linux' nine probes (tcp(7)), the vanished peer of an idle connection is noticed after 75 s.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(30))
     .with_interval(Duration::from_secs(5));
@@ -56,18 +57,30 @@ pub(super) async fn relay(
         is_half_closed: AtomicBool::new(false),
         has_write_error: AtomicBool::new(false),
     };
-    let (from_client, to_client) = client.split();
-    let (from_backend, to_backend) = backend.split();
+    let (client_fd, from_client, to_client) = split(&mut client);
+    let (backend_fd, from_backend, to_backend) = split(&mut backend);
     // The direction that ends first does not return, but waits in `half_close`. So the other one is not cut off.
     tokio::select! {
         copied = connection.copy(from_client, to_backend) => copied?,
         copied = connection.copy(from_backend, to_client) => copied?,
         () = connection.until_idle() => return Err(ResetReason::Idle),
+        error = until_a_peer_vanishes([client_fd, backend_fd]) => return Err(error.into()),
     }
     // Both streams are complete, so closing is no longer a reset.
     SockRef::from(&client).set_linger(None)?;
     SockRef::from(&backend).set_linger(None)?;
     Ok(())
+}
+
+#[allow(
+    unsafe_code,
+    reason = "tokio's halves leave no shared borrow of their stream"
+)]
+fn split(stream: &mut TcpStream) -> (BorrowedFd<'_>, ReadHalf<'_>, WriteHalf<'_>) {
+    // SAFETY: the stream stays borrowed for as long as the descriptor, and its halves cannot close it.
+    let fd = unsafe { BorrowedFd::borrow_raw(stream.as_raw_fd()) };
+    let (reader, writer) = stream.split();
+    (fd, reader, writer)
 }
 
 /// The state that the two directions of a connection share.
@@ -158,6 +171,8 @@ impl RelayState<'_> {
         // The sender may still read its response, or may be gone. If it is gone, its keep-alive probes fail, which
         // ends this wait even if the other direction stays silent.
         from.ready(Interest::ERROR).await?;
+        // Its stream was complete, and the reset would discard what a slow receiver has not taken yet.
+        until_delivered(to.as_ref()).await?;
         Err(io::ErrorKind::ConnectionReset.into())
     }
 

@@ -96,6 +96,27 @@ async fn a_reset_after_a_half_close_reaches_the_backend() {
 }
 
 #[tokio::test]
+async fn a_slow_client_gets_the_whole_response_of_a_backend_that_is_gone() {
+    let listener = TcpListener::bind((unique_address(), 0)).await.unwrap();
+    let fixture = Fixture::new();
+    let _forwarder = fixture.serve(&[], &[listener.local_addr().unwrap()]).await;
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(4096).unwrap();
+    let mut client = socket.connect(fixture.ports[0]).await.unwrap();
+    let (mut server, _) = listener.accept().await.unwrap();
+    let sent = vec![7; 50_000];
+    server.write_all(&sent).await.unwrap();
+    server.shutdown().await.unwrap();
+    crate::proxy::until_delivered(&server).await.unwrap();
+    // As the kernel answers a keep-alive once it has forgotten a closed socket.
+    server.set_zero_linger().unwrap();
+    drop(server);
+    let mut received = Vec::new();
+    client.read_to_end(&mut received).await.unwrap();
+    assert!(received == sent);
+}
+
+#[tokio::test]
 async fn a_full_port_leaves_room_for_others() {
     let fixture = Fixture::new();
     let forwarder = fixture
