@@ -72,6 +72,7 @@ impl NameRegistry {
         problems: &mut Vec<String>,
     ) {
         let routes = &mut publication.routes;
+        let mut is_router_served = Vec::new();
         for (object_index, (key, object)) in app.routing.objects.iter().enumerate() {
             let mut checker = ObjectChecker::new(self, is_unrestricted);
             // The errors of an invalid object were reported when its labels were read.
@@ -82,6 +83,9 @@ impl NameRegistry {
                         if key.kind == ObjectKind::Router {
                             let rule = object.settings["rule"].as_str().map(str::to_owned);
                             publication.router_rules.push((key.protocol, rule));
+                            is_router_served.push(
+                                object.shares_requests_with(&settings_app.routing.objects[key]),
+                            );
                         }
                         continue;
                     }
@@ -96,6 +100,11 @@ impl NameRegistry {
                 // The index gives each stand-in of the app a different name.
                 routes.extend(stand_in.routes(&name_in_traefik(&app.id), object_index));
             }
+        }
+        // Such as a copy for staging, with another host but the same names in its labels.
+        if !is_router_served.is_empty() && !is_router_served.contains(&true) {
+            routes.iter_mut().for_each(|route| route.backend = None);
+            problems.push("it gets no requests, because each of its routers is set aside for one with other hosts".to_owned());
         }
     }
 

@@ -62,6 +62,18 @@ fn apps_of_one_owner_share_services_middlewares_and_vips() {
 }
 
 #[test]
+fn a_copy_with_another_host_gets_no_requests_of_the_original() {
+    for (rule, n_servers) in [("Host(`b`)", 1), ("Host(`a`) || Host(`b`)", 2)] {
+        let mut cluster = Cluster::with_app(SHOP);
+        cluster.apply("/staging", "shop", &SHOP.replace("Host(`a`)", rule));
+        let servers = cluster.balancer("s")["servers"].clone();
+        assert_eq!(servers.as_array().unwrap().len(), n_servers, "{rule}");
+        let is_told = cluster.problems("/staging").contains("gets no requests");
+        assert_eq!(is_told, n_servers == 1, "{rule}");
+    }
+}
+
+#[test]
 fn a_shared_route_stays_up_while_its_apps_change_in_turn() {
     let version = |number: usize| {
         format!("{SHOP}; R.r.priority={number}; S.s.loadbalancer.sticky.cookie.maxage={number}")

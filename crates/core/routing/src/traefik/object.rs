@@ -51,6 +51,13 @@ impl TraefikObject {
         self.route_with(key, self.settings.clone())
     }
 
+    /// Whether two routers have the same rule, or a host in common.
+    pub(crate) fn shares_requests_with(&self, other: &Self) -> bool {
+        let mut hosts = self.requirements.iter().flat_map(|it| &it.hosts);
+        self.settings["rule"] == other.settings["rule"]
+            || hosts.any(|host| other.requirements.iter().any(|it| it.hosts.contains(host)))
+    }
+
     /// Only the servers, for a service whose settings another app publishes.
     pub(crate) fn route_without_settings(&self, key: &ObjectKey) -> RouteObject {
         self.route_with(key, json!({}))
