@@ -80,7 +80,7 @@ pub(crate) struct DnsFlags {
     #[arg(long, value_name = "BYTES", default_value_t = 1232, value_parser = value_parser!(u16).range(512..))]
     pub(crate) dns_query_bytes_max: u16,
 
-    /// Maximum size of a response over UDP. A larger one is truncated, and the client repeats its query over TCP.
+    /// Maximum size of a response over UDP to another machine or a container. A larger one is truncated, and the client repeats its query over TCP.
     #[arg(long, value_name = "BYTES", default_value_t = 1232, value_parser = value_parser!(u16).range(512..=16_384))]
     pub(crate) dns_udp_bytes_max: u16,
 
@@ -96,7 +96,7 @@ pub(crate) struct DnsFlags {
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) dns_idle_timeout: Duration,
 
-    /// Maximum number of queries that wait for `--resolvers`. Further ones get SERVFAIL.
+    /// Maximum number of different queries that wait for `--resolvers`. Further ones get SERVFAIL.
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = value_parser!(u16).range(1..))]
     pub(crate) dns_forwards_max: u16,
 

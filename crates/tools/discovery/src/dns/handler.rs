@@ -3,16 +3,17 @@
 //! A name in the cluster's zone, such as `leader.mesos`, is answered from the current table of tasks. Any other name is
 //! *foreign*: its query is forwarded to the servers of `--resolvers`, or refused if there are none.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use hickory_proto::ProtoError;
 use hickory_proto::op::ResponseCode;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::answer::Question;
 use super::counters::{QueryCounters, over_limit_counter};
+use super::exchanges::{Exchange, Exchanges};
 use super::request::{Request, Transport, normalized_name};
-use super::resolvers::Resolvers;
+use super::resolvers::{Resolvers, with_id};
 use super::response::Response;
 use crate::flags::DnsFlags;
 use crate::state::State;
@@ -30,15 +31,14 @@ pub(super) enum TransportAction {
 pub(super) struct ForwardedQuery {
     request: Request,
     packet: Vec<u8>,
-    _permit: OwnedSemaphorePermit,
+    exchange: Arc<Exchange>,
 }
 
 pub(super) struct Handler {
     state: Arc<State>,
     counters: QueryCounters,
     resolvers: Resolvers,
-    /// Limits the queries that wait for a resolver. Each holds one permit.
-    forward_permits: Arc<Semaphore>,
+    exchanges: Exchanges,
 }
 
 impl Handler {
@@ -46,13 +46,21 @@ impl Handler {
         Self {
             counters: QueryCounters::new(),
             resolvers: Resolvers::new(state.flags.dns.clone()),
-            forward_permits: Arc::new(Semaphore::new(state.flags.dns.dns_forwards_max.into())),
+            exchanges: Exchanges::new(state.flags.dns.dns_forwards_max.into()),
             state,
         }
     }
 
     pub(super) fn flags(&self) -> &DnsFlags {
         &self.state.flags.dns
+    }
+
+    pub(super) fn udp_transport(&self, client: IpAddr) -> Transport {
+        if client.is_loopback() || self.state.flags.ip.contains(&client) {
+            Transport::LocalUdp
+        } else {
+            Transport::Udp
+        }
     }
 
     pub(super) fn handle(
@@ -97,14 +105,14 @@ impl Handler {
         if self.flags().resolvers.is_empty() {
             return self.reject(&request, ResponseCode::Refused, buffer);
         }
-        let Ok(permit) = Arc::clone(&self.forward_permits).try_acquire_owned() else {
+        let Some(exchange) = self.exchanges.join(request.transport, packet) else {
             over_limit_counter("forwards").increment(1);
             return self.reject(&request, ResponseCode::ServFail, buffer);
         };
         TransportAction::Forward(Box::new(ForwardedQuery {
             request,
             packet: packet.to_vec(),
-            _permit: permit,
+            exchange,
         }))
     }
 
@@ -113,10 +121,11 @@ impl Handler {
         let request = &query.request;
         let bytes_max = request.response_bytes_max(self.flags().dns_udp_bytes_max);
         let mut buffer = Vec::new();
-        match self.resolvers.exchange(request, &query.packet).await {
+        let ask = || self.resolvers.ask(request, &query.packet);
+        match query.exchange.response.get_or_init(ask).await {
             Some(response) if response.len() <= bytes_max.into() => {
                 self.counters.forwarded.increment(1);
-                return response;
+                return with_id(response, request.metadata.id);
             }
             // The resolver's response is too large for the client, which gets an empty one marked as truncated.
             Some(_) => self.respond(request, &mut buffer, |response| {

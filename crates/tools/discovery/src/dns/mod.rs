@@ -3,6 +3,7 @@
 mod answer;
 mod counters;
 mod datagram;
+mod exchanges;
 mod framing;
 mod handler;
 mod rate;

@@ -4,18 +4,22 @@ use hickory_proto::op::{
     Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode,
 };
 use hickory_proto::rr::{DNSClass, Name, RecordType};
-use hickory_proto::serialize::binary::BinDecodable as _;
+use hickory_proto::serialize::binary::{BinDecodable as _, BinDecoder};
 
 use crate::labels::normalize;
 
 /// Every client accepts a UDP response of this size.
 const UDP_BYTES_MIN: u16 = 512;
+/// The most that a datagram over IPv4 holds.
+const DATAGRAM_BYTES_MAX: u16 = 65_507;
 /// A query has at most the SOA of a zone transfer, EDNS and a signature. More is not worth parsing.
 const RECORDS_MAX: u32 = 3;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Transport {
     Udp,
+    /// From a client on this machine, so that no large response can lose a fragment or flood a stranger.
+    LocalUdp,
     Tcp,
 }
 
@@ -46,12 +50,15 @@ impl Request {
             .into_iter()
             .map(u32::from)
             .sum();
-        if counts.queries == 1
-            && n_records <= RECORDS_MAX
-            && let Ok(mut message) = Message::from_vec(packet)
-        {
-            request.question = message.queries.pop();
-            request.edns = message.edns;
+        if counts.queries == 1 && n_records <= RECORDS_MAX {
+            match Message::from_vec(packet) {
+                Ok(mut message) => {
+                    request.question = message.queries.pop();
+                    request.edns = message.edns;
+                }
+                // FORMERR without EDNS would say that the server lacks it (RFC 6891, 7).
+                Err(_) => request.edns = has_edns_after_question(packet).then(Edns::new),
+            }
         }
         Some(request)
     }
@@ -74,14 +81,21 @@ impl Request {
 
     /// The size of the largest response (RFC 1035, 4.2; RFC 6891, 6.2.3).
     pub(super) fn response_bytes_max(&self, udp_bytes_max: u16) -> u16 {
+        let requested = self.edns.as_ref().map_or(0, Edns::max_payload);
         match self.transport {
-            Transport::Udp => {
-                let requested = self.edns.as_ref().map_or(0, Edns::max_payload);
-                requested.clamp(UDP_BYTES_MIN, udp_bytes_max)
-            }
+            Transport::Udp => requested.clamp(UDP_BYTES_MIN, udp_bytes_max),
+            Transport::LocalUdp => requested.clamp(UDP_BYTES_MIN, DATAGRAM_BYTES_MAX),
             Transport::Tcp => u16::MAX,
         }
     }
+}
+
+fn has_edns_after_question(packet: &[u8]) -> bool {
+    let decoder = &mut BinDecoder::new(packet);
+    Header::read(decoder).is_ok()
+        && Query::read(decoder).is_ok()
+        && Name::read(decoder).is_ok_and(|name| name.is_root())
+        && RecordType::read(decoder).is_ok_and(|it| it == RecordType::OPT)
 }
 
 /// A queried name in the form in which the zone stores names. A byte that none of its labels can have, such as a dot

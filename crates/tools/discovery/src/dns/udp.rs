@@ -12,7 +12,6 @@ use super::counters::{count_io_failure, over_limit_counter};
 use super::datagram::{DatagramSocket, ReturnPath};
 use super::handler::{Handler, TransportAction};
 use super::rate::RateLimiter;
-use super::request::Transport;
 
 /// Serves until the future is dropped, on a thread of its own: a flood must not delay stable ports.
 pub(super) async fn serve(socket: Arc<DatagramSocket>, handler: Arc<Handler>) -> io::Result<()> {
@@ -66,7 +65,8 @@ fn answer_queries(
             over_limit_counter("client_rate").increment(1);
             continue;
         }
-        match handler.handle(&packet[..length], Transport::Udp, &mut response) {
+        let transport = handler.udp_transport(path.client.ip());
+        match handler.handle(&packet[..length], transport, &mut response) {
             TransportAction::SendBuffer => send(socket, &response, &path),
             TransportAction::Forward(query) => {
                 let socket = Arc::clone(socket);

@@ -2,6 +2,7 @@
 
 use hickory_proto::op::{Edns, Message, OpCode, ResponseCode};
 use hickory_proto::rr::RecordType::{A, AAAA, AXFR, SOA, SRV};
+use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
 use regency_api::endpoints::EndpointList;
 use regency_testkit::wait::{PATIENCE, eventually};
 use tempfile::tempdir;
@@ -56,6 +57,8 @@ async fn only_missing_answers_truncate_a_response_and_tcp_has_all_in_random_orde
     let plain = discovery.udp(&query).await;
     assert!(plain.truncation && plain.edns.is_none());
     query.edns.insert(Edns::new()).set_max_payload(4096);
+    assert_eq!(discovery.udp(&query).await.additionals.len(), 20);
+    query.edns.insert(Edns::new()).set_max_payload(1232);
     let extended = discovery.udp(&query).await;
     assert!(!extended.truncation && extended.edns.is_some());
     assert_eq!(extended.answers.len(), 20);
@@ -117,6 +120,11 @@ async fn invalid_messages_are_rejected_or_ignored() {
         );
     }
     let packet = valid.to_vec().unwrap();
+    let mut bad_option = valid.clone();
+    let options = bad_option.edns.insert(Edns::new()).options_mut();
+    options.insert(EdnsOption::Unknown(EdnsCode::Subnet.into(), vec![0]));
+    let refusal = discovery.udp(&bad_option).await;
+    assert!(refusal.response_code == ResponseCode::FormErr && refusal.edns.is_some());
     let oversized = [packet.as_slice(), &[0; 2000]].concat();
     let response = valid.into_response().to_vec().unwrap();
     let first = discovery
@@ -165,7 +173,7 @@ async fn foreign_names_go_to_the_first_resolver_that_works_within_a_limit() {
             let mut buffer = [0; 512];
             let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
             assert_eq!(
-                discovery.udp(&foreign).await.response_code,
+                discovery.udp(&query("other.test.", A)).await.response_code,
                 ResponseCode::ServFail
             );
             assert_eq!(
@@ -190,6 +198,57 @@ async fn foreign_names_go_to_the_first_resolver_that_works_within_a_limit() {
     resolved.unwrap();
     assert_eq!(response.id, foreign.id);
     assert_eq!(response.response_code, ResponseCode::NXDomain);
+}
+
+/// Answers the next query with this code.
+async fn resolve(socket: &UdpSocket, code: ResponseCode) {
+    let mut buffer = [0; 512];
+    let received = timeout(PATIENCE, socket.recv_from(&mut buffer)).await;
+    let (length, client) = received.unwrap().unwrap();
+    let mut response = Message::from_vec(&buffer[..length])
+        .unwrap()
+        .into_response();
+    response.metadata.response_code = code;
+    let packet = response.to_vec().unwrap();
+    socket.send_to(&packet, client).await.unwrap();
+}
+
+#[tokio::test]
+async fn resolvers_keep_their_order_after_a_failure_and_equal_queries_share_a_place() {
+    let dir = tempdir().unwrap();
+    let internal = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let public = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let flags = format!(
+        "--dns-forwards-max=2 --dns-forward-timeout=1h --resolvers={},{}",
+        internal.local_addr().unwrap(),
+        public.local_addr().unwrap()
+    );
+    let (discovery, _) = TestDiscovery::with_list(dir.path(), list(1), &flags).await;
+    let resolvers = async {
+        resolve(&internal, ResponseCode::ServFail).await;
+        resolve(&public, ResponseCode::NXDomain).await;
+    };
+    let foreign = query("www.public.test.", A);
+    tokio::join!(discovery.udp(&foreign), resolvers);
+
+    let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let mut ids = Vec::new();
+    for _ in 0..3 {
+        let query = query("git.corp.test.", A);
+        ids.push(query.id);
+        let packet = query.to_vec().unwrap();
+        client.send_to(&packet, discovery.dns).await.unwrap();
+    }
+    // Queries are read in their order, so all three wait once this one is answered.
+    discovery.udp(&query("leader.mesos.", A)).await;
+    resolve(&internal, ResponseCode::NoError).await;
+    for _ in 0..3 {
+        let mut buffer = [0; 512];
+        let length = timeout(PATIENCE, client.recv(&mut buffer)).await;
+        let response = Message::from_vec(&buffer[..length.unwrap().unwrap()]).unwrap();
+        assert_eq!(response.response_code, ResponseCode::NoError);
+        ids.remove(ids.iter().position(|id| *id == response.id).unwrap());
+    }
 }
 
 #[tokio::test]

@@ -165,7 +165,7 @@ impl TestDiscovery {
         for packet in packets {
             socket.send_to(packet, self.dns).await.unwrap();
         }
-        let mut buffer = [0; 1232];
+        let mut buffer = [0; 4096];
         let length = timeout(PATIENCE, socket.recv(&mut buffer))
             .await
             .unwrap()
