@@ -99,6 +99,7 @@ impl Snapshot {
             .map(|framework| hosts::scheduler(state, framework));
         EndpointList {
             complete: true,
+            ancestors: Some(state.ancestors().map(|it| it.cluster.to_string()).collect()),
             endpoints: state
                 .tasks()
                 .flat_map(|record| task::endpoints(&self.catalog, record))

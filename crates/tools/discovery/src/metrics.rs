@@ -20,7 +20,7 @@ regency_telemetry::catalogue! {
     LIST_BYTES = "regency_discovery_list_bytes", FromZero, Process;
     /// Streams from masters that failed to open, or ended.
     STREAM_FAILURES = "regency_discovery_stream_failures_total", Counter, Process,
-        ["reason" => ["unavailable", "denied", "unsupported", "silent", "ended", "older", "invalid", "too_large"]];
+        ["reason" => ["unavailable", "denied", "unsupported", "silent", "ended", "older", "other_cluster", "invalid", "too_large"]];
     /// Failures to read or write the list on disk.
     STORE_FAILURES = "regency_discovery_store_failures_total", Counter, Process, ["operation" => ["load", "save"]];
     /// Host names of masters, agents and schedulers without a known address.

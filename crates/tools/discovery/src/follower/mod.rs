@@ -3,6 +3,7 @@
 //! The stream consists of lines: first the complete list of endpoints, then changes and heartbeats. The *table* is that
 //! list with its indexes.
 
+mod local_agent;
 mod stream;
 
 use std::collections::VecDeque;
@@ -22,7 +23,7 @@ use tokio::time::sleep;
 use self::stream::{LineStream, StreamError};
 use crate::metrics::{LIST_BYTES, STREAM_FAILURES};
 use crate::state::State;
-use crate::table::{Interners, ListUpdate, UpdateParser};
+use crate::table::{Interners, ListUpdate, UpdateError, UpdateParser};
 
 /// The bounds of the backoff between attempts to connect.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -151,8 +152,13 @@ impl Follower {
 
     fn apply(&self, master: &str, update: ListUpdate) -> Result<(), StreamError> {
         let current = self.state.table().unwrap_or_default();
+        let is_foreign = update.is_foreign_to(&current.cluster);
         let next = current.updated(update)?;
         if !current.cluster.is_empty() && current.cluster != next.cluster {
+            // A master with an empty disk knows nothing of the tasks that still run.
+            if is_foreign && !local_agent::is_listed_in(&next).map_err(StreamError::Interfaces)? {
+                return Err(UpdateError::OtherCluster(next.cluster).into());
+            }
             tracing::warn!(old = ?current.cluster, new = ?next.cluster, "cluster id changed; replacing the list");
         }
         self.state.publish(next);

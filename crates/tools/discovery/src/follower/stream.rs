@@ -47,6 +47,8 @@ pub(super) enum StreamError {
     Lost(#[from] hyper::Error),
     #[error("its list is larger than --list-bytes-max {0}")]
     TooLarge(usize),
+    #[error("it belongs to another cluster, and the addresses of this machine cannot be read: {0}")]
+    Interfaces(nix::Error),
     #[error(transparent)]
     Update(#[from] UpdateError),
 }
@@ -72,6 +74,7 @@ impl StreamError {
             Self::Ended | Self::Lost(_) => "ended",
             Self::TooLarge(_) => "too_large",
             Self::Update(UpdateError::Older(_)) => "older",
+            Self::Update(UpdateError::OtherCluster(_)) | Self::Interfaces(_) => "other_cluster",
             Self::Update(_) => "invalid",
         }
     }

@@ -34,6 +34,8 @@ pub(super) struct Items {
 #[derive(Debug, Deserialize)]
 pub(super) struct Envelope {
     cluster: String,
+    #[serde(default)]
+    ancestors: Option<Vec<String>>,
     index: u64,
     complete: bool,
     #[serde(default)]
@@ -62,9 +64,21 @@ pub(crate) enum UpdateError {
     Incomplete,
     #[error("its list is older than the one in use, which has log index {0}")]
     Older(u64),
+    #[error(
+        "it belongs to the cluster {0:?}, which was not restored from this one; to follow it, stop discovery and delete \
+         endpoints.json in --work-dir"
+    )]
+    OtherCluster(String),
 }
 
 impl ListUpdate {
+    /// Whether it certainly comes from a cluster that neither is `cluster` nor was restored from it.
+    pub(crate) fn is_foreign_to(&self, cluster: &str) -> bool {
+        let ancestors = self.envelope.ancestors.as_ref();
+        self.envelope.cluster != cluster
+            && ancestors.is_some_and(|all| all.iter().all(|it| it != cluster))
+    }
+
     /// Refuses a list of changes. The first line of a stream and a saved list must be complete.
     pub(crate) fn require_complete(self) -> Result<Self, UpdateError> {
         if self.envelope.complete {

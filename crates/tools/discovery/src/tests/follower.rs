@@ -3,11 +3,12 @@
 use axum::http::StatusCode;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
+use regency_api::endpoints::{EndpointList, HostKind};
 use regency_testkit::wait::eventually;
 use tempfile::tempdir;
 use tokio::net::TcpListener;
 
-use super::fixtures::{endpoint, heartbeat, list};
+use super::fixtures::{endpoint, heartbeat, host, list};
 use super::harness::{MockMaster, TestDiscovery, query};
 
 #[tokio::test]
@@ -58,4 +59,40 @@ async fn a_silent_master_makes_the_list_stale_and_is_left_for_another() {
     other.set_list(list(2));
     discovery.wait_for_index(2).await;
     eventually(async || assert_eq!(discovery.get("/health").await.status, 200)).await;
+}
+
+#[tokio::test]
+async fn another_cluster_is_followed_only_after_a_restore_or_with_the_local_agent() {
+    let own = list(1).cluster;
+    let local_agent = host(HostKind::Agent, "b-S0", "here", "127.0.0.1");
+    let remote_agent = host(HostKind::Agent, "b-S1", "there", "192.0.2.1");
+    for (ancestors, agent) in [
+        (Some(vec![own.clone()]), remote_agent.clone()),
+        (None, remote_agent.clone()),
+        (Some(Vec::new()), local_agent),
+    ] {
+        let dir = tempdir().unwrap();
+        let (discovery, master) =
+            TestDiscovery::with_list(dir.path(), list(1), "--stale-after=1100ms").await;
+        let stranger = EndpointList {
+            cluster: format!("{own}-other"),
+            ancestors: Some(Vec::new()),
+            hosts: vec![remote_agent.clone()],
+            ..list(2)
+        };
+        master.set_list(stranger.clone());
+        master.send(stranger.clone());
+        discovery
+            .wait_for_problem("not restored from this one")
+            .await;
+        assert_eq!(discovery.json("/health").await["cluster"], own);
+
+        let successor = EndpointList {
+            ancestors,
+            hosts: vec![agent],
+            ..stranger
+        };
+        master.set_list(successor);
+        discovery.wait_for_index(2).await;
+    }
 }
