@@ -262,7 +262,7 @@ mod tests {
     use crate::fixture::{Site, Work};
 
     #[test]
-    fn nobody_gets_room_for_a_second_while_the_demands_of_apps_are_outdated() {
+    fn rounds_wait_for_a_second_while_the_demands_of_apps_are_outdated() {
         let mut site = Site::new(&["cpus:2"]);
         site.are_apps_outdated = true;
         site.want(Work::run("render", 1, 1));

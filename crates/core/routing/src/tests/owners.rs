@@ -68,8 +68,8 @@ fn a_copy_with_another_host_gets_no_requests_of_the_original() {
         cluster.apply("/staging", "shop", &SHOP.replace("Host(`a`)", rule));
         let servers = cluster.balancer("s")["servers"].clone();
         assert_eq!(servers.as_array().unwrap().len(), n_servers, "{rule}");
-        let is_told = cluster.problems("/staging").contains("gets no requests");
-        assert_eq!(is_told, n_servers == 1, "{rule}");
+        let is_reported = cluster.problems("/staging").contains("gets no requests");
+        assert_eq!(is_reported, n_servers == 1, "{rule}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the kernel knows of the delivery of a connection's data, read from `TCP_INFO` (tcp(7)).
+//! The delivery of a connection's data, as the kernel reports it in `TCP_INFO` (tcp(7)).
 
 use std::io;
 use std::os::fd::BorrowedFd;

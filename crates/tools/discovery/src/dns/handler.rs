@@ -121,8 +121,8 @@ impl Handler {
         let request = &query.request;
         let bytes_max = request.response_bytes_max(self.flags().dns_udp_bytes_max);
         let mut buffer = Vec::new();
-        let ask = || self.resolvers.ask(request, &query.packet);
-        match query.exchange.response.get_or_init(ask).await {
+        let resolve = || self.resolvers.resolve(request, &query.packet);
+        match query.exchange.response.get_or_init(resolve).await {
             Some(response) if response.len() <= bytes_max.into() => {
                 self.counters.forwarded.increment(1);
                 return with_id(response, request.metadata.id);

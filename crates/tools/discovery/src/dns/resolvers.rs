@@ -51,7 +51,7 @@ impl Resolvers {
 
     /// Tries each resolver once, in the given order but silent ones last, and returns the first usable response. A UDP
     /// response above the size limit is cut to one byte more than the limit.
-    pub(super) async fn ask(&self, request: &Request, packet: &[u8]) -> Option<Vec<u8>> {
+    pub(super) async fn resolve(&self, request: &Request, packet: &[u8]) -> Option<Vec<u8>> {
         let mut order = Vec::from_iter(self.contacts().iter().map(|it| it.is_silent()).zip(0..));
         order.sort_unstable();
         for (_, position) in order {

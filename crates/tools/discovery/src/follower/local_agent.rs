@@ -1,4 +1,4 @@
-//! Whether an agent of this machine has joined a cluster.
+//! The search for an agent of this machine among the hosts of a cluster.
 
 use std::net::IpAddr;
 

@@ -74,14 +74,14 @@ async fn another_cluster_is_followed_only_after_a_restore_or_with_the_local_agen
         let dir = tempdir().unwrap();
         let (discovery, master) =
             TestDiscovery::with_list(dir.path(), list(1), "--stale-after=1100ms").await;
-        let stranger = EndpointList {
+        let foreign = EndpointList {
             cluster: format!("{own}-other"),
             ancestors: Some(Vec::new()),
             hosts: vec![remote_agent.clone()],
             ..list(2)
         };
-        master.set_list(stranger.clone());
-        master.send(stranger.clone());
+        master.set_list(foreign.clone());
+        master.send(foreign.clone());
         discovery
             .wait_for_problem("not restored from this one")
             .await;
@@ -90,7 +90,7 @@ async fn another_cluster_is_followed_only_after_a_restore_or_with_the_local_agen
         let successor = EndpointList {
             ancestors,
             hosts: vec![agent],
-            ..stranger
+            ..foreign
         };
         master.set_list(successor);
         discovery.wait_for_index(2).await;
