@@ -29,6 +29,7 @@ async fn a_stream_begins_complete_and_brings_each_change() {
             .then(|| response.into_body().into_data_stream())?;
         let first = next_list(&mut stream).await?;
         assert!(first.complete && !first.hosts.is_empty());
+        assert_eq!(first.ancestors, Some(Vec::new()));
         fixture
             .ok(
                 &format!("PUT /v2/apps/web{}", first.index),

@@ -3,7 +3,7 @@
 //! A *follower* is a client of this stream. It receives the complete list first, then a line for each change or
 //! heartbeat. For each follower, the feed remembers only the number of its next line.
 //!
-//! Each line begins with its *position* in the Raft log: the JSON fields `cluster` and `index`.
+//! Each line begins with its *position* in the Raft log: the JSON fields from `cluster` to `index`.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -37,7 +37,7 @@ pub(crate) struct EndpointFeed {
 #[derive(Debug, Clone)]
 pub(crate) struct StreamStart {
     snapshot: Snapshot,
-    /// The snapshot's encoded list, without the fields `cluster` and `index`. Snapshots share it until an endpoint
+    /// The snapshot's encoded list, without its position. Snapshots share it until an endpoint
     /// changes.
     encoded_endpoints: Arc<OnceLock<Bytes>>,
     next_line: usize,
@@ -163,11 +163,10 @@ impl EndpointFeed {
 }
 
 impl StreamStart {
-    /// The first line of a stream in two pieces: the fields `cluster` and `index`, then the shared `encoded_endpoints`.
+    /// The first line of a stream in two pieces: its position, then the shared `encoded_endpoints`.
     /// Encoding may take long.
     pub(crate) fn complete_line(&self) -> [Bytes; 2] {
-        // A heartbeat begins with the same two fields as the list, and is cheap to encode.
-        let (position, _) = split_after_position(encode(&self.snapshot.heartbeat()));
+        let (position, _) = split_after_position(encode(&self.snapshot.position()));
         let encoded_endpoints = self
             .encoded_endpoints
             .get_or_init(|| split_after_position(encode(&self.snapshot.list())).1);
@@ -206,7 +205,7 @@ fn encode(list: &EndpointList) -> Bytes {
     line.into()
 }
 
-/// Splits an encoded list into its position, which is the fields `cluster` and `index`, and the rest.
+/// Splits an encoded list into its position, which is the fields up to `index`, and the rest.
 fn split_after_position(mut line: Bytes) -> (Bytes, Bytes) {
     let mut windows = line.windows(FIELD_AFTER_POSITION.len());
     let offset = windows

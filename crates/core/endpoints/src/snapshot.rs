@@ -89,6 +89,16 @@ impl Snapshot {
         }
     }
 
+    /// The fields with which the complete list begins: its cluster, with the ancestors, and its log index.
+    #[must_use]
+    pub fn position(&self) -> EndpointList {
+        let ancestors = self.state().ancestors();
+        EndpointList {
+            ancestors: Some(ancestors.map(|it| it.cluster.to_string()).collect()),
+            ..self.heartbeat()
+        }
+    }
+
     /// The complete list.
     #[must_use]
     pub fn list(&self) -> EndpointList {
@@ -99,7 +109,6 @@ impl Snapshot {
             .map(|framework| hosts::scheduler(state, framework));
         EndpointList {
             complete: true,
-            ancestors: Some(state.ancestors().map(|it| it.cluster.to_string()).collect()),
             endpoints: state
                 .tasks()
                 .flat_map(|record| task::endpoints(&self.catalog, record))
@@ -107,7 +116,7 @@ impl Snapshot {
             apps: self.directory.apps.values().cloned().collect(),
             stable_ports: self.directory.stable_ports.values().cloned().collect(),
             hosts: self.masters().chain(agents).chain(schedulers).collect(),
-            ..self.heartbeat()
+            ..self.position()
         }
     }
 
