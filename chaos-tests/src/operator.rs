@@ -5,6 +5,8 @@ use std::process::{Output, Stdio};
 use serde_json::Value;
 
 use crate::binary;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use regency_testkit::wait::{PATIENCE, until};
 
 /// A runner of `regency` commands for a fixed list of masters.
@@ -49,10 +51,17 @@ impl Operator {
             .args(args)
             .args(["--masters", &self.masters])
             .args(&self.flags)
-            .stdin(Stdio::null());
-        let output = tokio::time::timeout(PATIENCE, process.output()).await;
-        let output = output.unwrap_or_else(|_| panic!("{args:?} takes too long"));
-        output.expect("the binary runs")
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let child = process.spawn().expect("the binary runs");
+        let pid = Pid::from_raw(child.id().expect("it is not reaped").cast_signed());
+        let mut output = std::pin::pin!(child.wait_with_output());
+        let Ok(result) = tokio::time::timeout(PATIENCE, &mut output).await else {
+            kill(pid, Signal::SIGKILL).expect("it is not reaped");
+            panic!("{args:?} takes too long: {:?}", output.await);
+        };
+        result.expect("its output")
     }
 
     /// Runs a command that must succeed, and returns its output.
