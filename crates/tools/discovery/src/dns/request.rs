@@ -116,3 +116,22 @@ pub(super) fn normalized_name(name: &Name) -> String {
     }
     normalize(text)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_of_udp_responses_holds_for_all_but_local_clients() {
+        let mut message = Message::query();
+        message.add_query(Query::query(Name::root(), RecordType::A));
+        message.edns.insert(Edns::new()).set_max_payload(8192);
+        let packet = message.to_vec().unwrap();
+        let bytes_max = |transport| {
+            let request = Request::parse(&packet, transport).unwrap();
+            request.response_bytes_max(1232)
+        };
+        assert_eq!(bytes_max(Transport::Udp), 1232);
+        assert_eq!(bytes_max(Transport::LocalUdp), 8192);
+    }
+}

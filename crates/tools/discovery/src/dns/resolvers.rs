@@ -20,13 +20,13 @@ const SILENCE_MEMORY: Duration = Duration::from_secs(5);
 
 /// What is known of one resolver.
 #[derive(Clone, Copy, Default)]
-struct Contact {
+struct ResolverContact {
     last_response: Option<Instant>,
     /// When it last let a query time out without answering any other.
     last_silence: Option<Instant>,
 }
 
-impl Contact {
+impl ResolverContact {
     fn is_silent(self) -> bool {
         self.last_silence > self.last_response
             && self
@@ -38,13 +38,13 @@ impl Contact {
 pub(super) struct Resolvers {
     flags: DnsFlags,
     /// In the order of `--resolvers`.
-    contacts: Mutex<Vec<Contact>>,
+    contacts: Mutex<Vec<ResolverContact>>,
 }
 
 impl Resolvers {
     pub(super) fn new(flags: DnsFlags) -> Self {
         Self {
-            contacts: Mutex::new(vec![Contact::default(); flags.resolvers.len()]),
+            contacts: Mutex::new(vec![ResolverContact::default(); flags.resolvers.len()]),
             flags,
         }
     }
@@ -72,7 +72,7 @@ impl Resolvers {
         None
     }
 
-    fn contacts(&self) -> MutexGuard<'_, Vec<Contact>> {
+    fn contacts(&self) -> MutexGuard<'_, Vec<ResolverContact>> {
         self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
