@@ -438,6 +438,15 @@ groups:
           description: Tasks there cannot reach some apps. Find the port and the cause with regency status.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-ports.md'
 
+      - alert: RegencyDiscoveryOutdated
+        expr: regency_agent_discovery_notices{kind="discovery-outdated"} == 1 unless on() regency:page:firing
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: Discovery runs an earlier release than agent {{ $labels.instance }}
+          description: It works, without the corrections of the new release. Restart regency discovery on that machine.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-outdated.md'
+
       # One task that ends like this is its framework's affair; one that is started again each time wastes the cluster.
       - alert: RegencyLimitsExceeded
         expr: >-

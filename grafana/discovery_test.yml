@@ -70,3 +70,20 @@ tests:
               description: Requests do not reach the app that way.
               runbook_url: deploy/runbooks/route-unpublished.md
       - { alertname: RegencyRouteUnpublished, eval_time: 15m }
+
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x80 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x80 }
+      - { series: 'regency_agent_discovery_notices{instance="a1", kind="discovery-outdated"}', values: 1x69 0x10 }
+    alert_rule_test:
+      - { alertname: RegencyDiscoveryOutdated, eval_time: 59m }
+      - alertname: RegencyDiscoveryOutdated
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: { instance: a1, kind: discovery-outdated, severity: warning }
+            exp_annotations:
+              summary: Discovery runs an earlier release than agent a1
+              description: It works, without the corrections of the new release. Restart regency discovery on that machine.
+              runbook_url: deploy/runbooks/discovery-outdated.md
+      - { alertname: RegencyDiscoveryOutdated, eval_time: 75m }

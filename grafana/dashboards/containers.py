@@ -90,9 +90,9 @@ def build():
                 8,
                 (6, lines(
                     "Agents with problems of discovery",
-                    "Their `regency discovery` is missing or stale, or has ports or VIPs that do not work. Healthy: 0.",
+                    "Their `regency discovery` is missing, stale or outdated, or has ports or VIPs that do not work. Healthy: 0.",
                     [query(f"sum by (kind) (regency_agent_discovery_notices{{{AGENT}}})", "{{kind}}")],
-                    ["discovery-missing", "discovery-stale", "discovery-ports"],
+                    ["discovery-missing", "discovery-stale", "discovery-ports", "discovery-outdated"],
                     decimals=0, empty="No agent is scraped",
                 )),
                 (6, lines(

@@ -337,6 +337,14 @@ PROBLEMS = [
     ),
     Problem(
         TICKET,
+        "The discovery of an agent runs an earlier release",
+        _first(f'regency_agent_discovery_notices{{{AGENT}, kind="discovery-outdated"}} == 1'),
+        "discovery-outdated",
+        where=INSTANCE,
+        open=CONTAINERS_UID,
+    ),
+    Problem(
+        TICKET,
         "The tasks of an agent differed from the state of the masters",
         _increased("regency_master_agent_digest_mismatches_total", "1h"),
         "agent-state-mismatch",

@@ -40,8 +40,12 @@ pub(crate) const FAULT_NAMES: [&str; 10] = [
     "restarting",
 ];
 /// The kinds of notices about `regency discovery`; each is the name of a runbook.
-pub(crate) const DISCOVERY_NOTICE_KINDS: [&str; 3] =
-    ["discovery-missing", "discovery-stale", "discovery-ports"];
+pub(crate) const DISCOVERY_NOTICE_KINDS: [&str; 4] = [
+    "discovery-missing",
+    "discovery-stale",
+    "discovery-ports",
+    "discovery-outdated",
+];
 const RESULT_VALUES: [&str; 2] = ["succeeded", "failed"];
 const STATES: [&str; TaskState::ALL.len()] = {
     let mut names = [""; TaskState::ALL.len()];

@@ -27,10 +27,12 @@ pub(crate) enum NoticeKind {
     Stale,
     /// The discovery reports a problem, such as a port that it cannot bind.
     Ports,
+    /// The discovery runs an earlier release than the agent.
+    Outdated,
 }
 
 impl NoticeKind {
-    pub(crate) const ALL: [Self; 3] = [Self::Missing, Self::Stale, Self::Ports];
+    pub(crate) const ALL: [Self; 4] = [Self::Missing, Self::Stale, Self::Ports, Self::Outdated];
 
     pub(crate) fn name(self) -> &'static str {
         metrics::DISCOVERY_NOTICE_KINDS[self as usize]

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 /// The kinds of notices; each is the name of a runbook.
-pub(crate) const NOTICE_KINDS: [&str; 12] = [
+pub(crate) const NOTICE_KINDS: [&str; 13] = [
     "agent-step-overdue",
     "certificate-expired",
     "certificate-expires",
     "discovery-missing",
+    "discovery-outdated",
     "discovery-ports",
     "discovery-stale",
     "file-invalid",

@@ -14,6 +14,8 @@ use crate::state::discovery::{DiscoveryReport, NoticeKind};
 /// How long a discovery may be silent, or stale although the agent has a leader.
 const OUTAGE_GRACE: Duration = Duration::from_secs(10);
 
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
 pub(super) struct ReportTracker {
     report: DiscoveryReport,
     responded_at: Instant,
@@ -65,6 +67,9 @@ impl ReportTracker {
             };
             report.notices.insert(NoticeKind::Ports, text);
         }
+        report
+            .notices
+            .extend(outdated_notice(&response.version).map(|it| (NoticeKind::Outdated, it)));
         match response.staleness {
             None => {
                 self.stale_since = None;
@@ -86,18 +91,55 @@ impl ReportTracker {
     }
 }
 
+/// An upgrade of the package restarts no discovery, because that resets its connections.
+fn outdated_notice(version: &str) -> Option<String> {
+    let numbers =
+        |text: &str| Vec::from_iter(text.split('.').map_while(|it| it.parse::<u64>().ok()));
+    let release = if version.is_empty() { "0.4" } else { version };
+    (numbers(version) < numbers(RELEASE)).then(|| {
+        format!("discovery still runs release {release:.20}, and its agent {RELEASE}; restart it")
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn response(version: &str) -> Response {
+        Response {
+            version: version.to_owned(),
+            ..Response::default()
+        }
+    }
+
+    #[test]
+    fn a_discovery_of_an_earlier_release_is_named_and_stays_in_use() {
+        let now = Instant::now();
+        let mut tracker = ReportTracker::new(DiscoveryReport::default(), now);
+        for (version, is_named) in [
+            ("", true),
+            ("0.4.12", true),
+            (RELEASE, false),
+            ("10.0.0", false),
+        ] {
+            let report = tracker.observe(Ok(response(version)), true, now);
+            assert_eq!(
+                report.notices.contains_key(&NoticeKind::Outdated),
+                is_named,
+                "{version}"
+            );
+            assert!(report.unbound_ports.is_some());
+        }
+    }
+
     #[test]
     fn only_lasting_silence_or_staleness_withdraws_a_discovery() {
-        let fresh = || Ok(Response::default());
+        let fresh = || Ok(response(RELEASE));
         let frozen = || Err(LinkError::Unresponsive);
         let stale = || {
             Ok(Response {
                 staleness: Some("no master".to_owned()),
-                ..Response::default()
+                ..response(RELEASE)
             })
         };
         let start = Instant::now();

@@ -149,6 +149,7 @@ impl Supervisor {
         let unbound = self.listeners.unbound_ports().into_iter();
         Response {
             instance: self.instance,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             refusal,
             staleness: self.desired.staleness.clone(),
             // One more than the limit shows the agent that the limit is exceeded.

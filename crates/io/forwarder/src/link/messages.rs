@@ -31,6 +31,8 @@ pub struct Request {
 pub struct Response {
     /// Changes with each start.
     pub instance: Uuid,
+    /// The release of its program; empty before 0.5.0.
+    pub version: String,
     /// The reason that the request is not met yet.
     pub refusal: Option<String>,
     /// The reason that the discovery's list of stable ports may be outdated.
