@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use regency_services::Version;
+use regency_services::Catalog;
 use regency_state::{Command, WriteDocuments};
 use regency_workload::restore;
 use tokio::time::Instant;
@@ -29,8 +29,8 @@ pub(crate) struct PortRounds {
 /// The last review, if it found nothing to do.
 pub(crate) struct IdleReview {
     time: Instant,
-    /// The revision of the apps at that time, which changes with any definition.
-    revision: (Version, usize),
+    /// The newest apps that are known to have the same names and upstreams.
+    apps: Catalog,
 }
 
 impl Rounds for PortRounds {
@@ -51,15 +51,16 @@ impl Rounds for PortRounds {
         last_review: &mut Self::Memory,
     ) -> Result<NextRound, EngineError> {
         let apps = self.services.catalog(&cx.leader.consensus);
-        let revision = apps.revision();
-        let is_current = |review: &IdleReview| {
-            review.revision == revision && review.time.elapsed() < REVIEW_PERIOD
-        };
-        if last_review.as_ref().is_some_and(is_current) {
+        if let Some(review) = last_review
+            && review.time.elapsed() < REVIEW_PERIOD
+            && !regency_endpoints::directory_may_differ(&review.apps, &apps)
+        {
+            review.apps = apps;
             return Ok(NextRound::AfterPause);
         }
         // A restored cluster may not know yet what its agents run. Until it does, each round reviews again.
         let awaits_agents = restore::awaits_agents(apps.newest_state());
+        let reviewed = apps.clone();
         let jobs = Arc::clone(&self.jobs);
         let range = self.services.flags.stable_ports;
         let writes = cx
@@ -69,7 +70,7 @@ impl Rounds for PortRounds {
             .await?;
         *last_review = (writes.is_empty() && !awaits_agents).then(|| IdleReview {
             time: Instant::now(),
-            revision,
+            apps: reviewed,
         });
         if !writes.is_empty() {
             cx.commit(Command::WriteDocuments(WriteDocuments { writes }))

@@ -89,7 +89,7 @@ impl PlanBase {
     }
 
     /// Applies a change to this copy of the state only.
-    pub(super) fn apply(&mut self, change: &Change) -> Result<(), Refusal> {
+    pub(crate) fn apply(&mut self, change: &Change) -> Result<(), Refusal> {
         let writes = Command::WriteDocuments(WriteDocuments {
             writes: change.writes.clone(),
         });

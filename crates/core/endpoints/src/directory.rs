@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use regency_api::endpoints::{PublishedApp, StablePort};
-use regency_services::{Catalog, Unrestricted};
+use regency_services::Catalog;
 use regency_workload::stable_ports::{self, PortTable, PortTarget};
 
 use crate::vips::{self, VipKey};
@@ -19,36 +19,41 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn read(catalog: &Catalog, has_acls: bool) -> Self {
-        let apps = catalog.apps(&Unrestricted).map(|(service, _newest)| {
-            let publication = catalog.publication_in_force(service, has_acls);
-            let app = PublishedApp {
-                id: service.id.to_string(),
-                dns_names: publication.dns_names,
-                routes: publication.routes,
-            };
-            (app.id.clone(), app)
-        });
+        let apps = catalog
+            .publications(has_acls)
+            .map(|(service, publication)| {
+                let app = PublishedApp {
+                    id: service.id.to_string(),
+                    dns_names: publication.dns_names,
+                    routes: publication.routes,
+                };
+                (app.id.clone(), app)
+            });
         Self {
             apps: apps.collect(),
             stable_ports: read_ports(catalog),
         }
     }
+}
 
-    /// Whether the directory must be read again, because the catalog has another revision, or the document of
-    /// a stable port or of a version of an app has changed.
-    pub(crate) fn may_differ(before: &Catalog, after: &Catalog) -> bool {
-        let changes = after.newest_state().documents_since(before.newest_state());
-        let mut changed_documents = changes
-            .filter(|change| {
-                change.before.map(|old| &old.value) != change.after.map(|new| &new.value)
-            })
-            .filter_map(|change| change.after.or(change.before));
-        before.revision() != after.revision()
-            || changed_documents.any(|document| {
-                document.key.starts_with(stable_ports::KIND.prefix)
-                    || document.key.starts_with(regency_services::VERSIONS_PREFIX)
-            })
-    }
+/// Whether names, routes or stable ports may differ, because the catalog has another revision, the document of a stable port
+/// or of a version of an app has changed, or an app has instances of other configurations.
+#[must_use]
+pub fn directory_may_differ(before: &Catalog, after: &Catalog) -> bool {
+    let changes = after.newest_state().documents_since(before.newest_state());
+    let mut changed_documents = changes
+        .filter(|change| change.before.map(|old| &old.value) != change.after.map(|new| &new.value))
+        .filter_map(|change| change.after.or(change.before));
+    let has_other_instances = |id| match (before.service(id), after.service(id)) {
+        (Some(old), Some(new)) => !new.has_published_instances_of(old),
+        _ => true,
+    };
+    before.revision() != after.revision()
+        || changed_documents.any(|document| {
+            document.key.starts_with(stable_ports::KIND.prefix)
+                || document.key.starts_with(regency_services::VERSIONS_PREFIX)
+        })
+        || after.apps_changed_since(before).any(has_other_instances)
 }
 
 fn read_ports(catalog: &Catalog) -> BTreeMap<u16, StablePort> {

@@ -16,6 +16,7 @@ mod targets;
 mod task;
 mod vips;
 
+pub use directory::directory_may_differ;
 pub use port_problems::problems;
 pub use ports::port_writes;
 pub use snapshot::{Member, Snapshot};

@@ -85,7 +85,8 @@ fn update_record(table: &mut PortTable<'_>, apps: &Catalog, port: u16, users: &[
             .find(|user| user.app == target.app && user.role != UNDECIDED_ROLE);
         let role = decided
             .map(|user| user.role.clone())
-            .or_else(|| apps.role_of(&target.app));
+            .or_else(|| apps.role_of(&target.app))
+            .or_else(|| apps.role_of_orphans(&target.app));
         record.role = role.unwrap_or(record.role);
     }
     record.is_contested = !users.iter().all(|user| record.matches(user));

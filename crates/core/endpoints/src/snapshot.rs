@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_api::endpoints::{ClusterHost, Endpoint, EndpointList, HostKind, ItemKey};
-use regency_services::{Catalog, PathId};
+use regency_services::{Catalog, PathId, Service};
 use regency_state::State;
 use regency_types::{NodeId, TaskKey};
 
-use crate::directory::Directory;
+use crate::directory::{Directory, directory_may_differ};
 use crate::{hosts, task};
 
 /// A master, as Raft's membership has it.
@@ -48,7 +48,7 @@ impl Snapshot {
         earlier: Option<&Self>,
     ) -> Self {
         let unchanged = earlier.filter(|earlier| {
-            earlier.has_acls == has_acls && !Directory::may_differ(&earlier.catalog, &catalog)
+            earlier.has_acls == has_acls && !directory_may_differ(&earlier.catalog, &catalog)
         });
         let directory = match unchanged {
             Some(earlier) => Arc::clone(&earlier.directory),
@@ -127,7 +127,7 @@ impl Snapshot {
             .catalog
             .service(id)
             .into_iter()
-            .flat_map(|service| service.instances());
+            .flat_map(Service::all_instances);
         let ports = self.directory.stable_ports.values();
         EndpointList {
             complete: true,
@@ -222,11 +222,7 @@ impl Snapshot {
 
     fn serving_tasks(&self, app: &PathId) -> BTreeSet<&TaskKey> {
         let service = self.catalog.service(app).into_iter();
-        let serving = service.flat_map(|service| {
-            service
-                .instances()
-                .filter(|instance| service.takes_traffic(instance))
-        });
+        let serving = service.flat_map(Service::instances_in_traffic);
         serving.map(|instance| &instance.task.key).collect()
     }
 

@@ -19,11 +19,10 @@ use regency_workload::offers::ip_address;
 /// Most ports that are listed of a task without discovery info. Some frameworks take all ports of an offer.
 const RESOURCE_PORTS_MAX: usize = 100;
 
-/// One endpoint for each port, or a single one without a port if the task has none. A task that has ended or
-/// is unreachable has no endpoints.
+/// One endpoint for each port, or a single one without a port if the task has none. A task that has ended has
+/// none, nor has an unreachable one unless it is an instance that gets traffic.
 pub(crate) fn endpoints(catalog: &Catalog, task: &Task) -> Vec<Endpoint> {
-    let is_live_and_reachable = task.is_charged();
-    if !is_live_and_reachable {
+    if task.is_terminal() {
         return Vec::new();
     }
     let Some(agent) = catalog.newest_state().agent(&task.agent) else {
@@ -31,6 +30,9 @@ pub(crate) fn endpoints(catalog: &Catalog, task: &Task) -> Vec<Endpoint> {
     };
     let info = task_info(task);
     let without_port = endpoint_without_port(catalog, task, &info);
+    if task.state == TaskState::Unreachable && !without_port.serving {
+        return Vec::new();
+    }
     let agent_address: Option<IpAddr> = ip_address(agent).parse().ok();
     let container_address = without_port.container_addresses.first().copied();
     let mut endpoints = Vec::new();
@@ -110,6 +112,9 @@ fn endpoint_without_port(catalog: &Catalog, task: &Task, info: &TaskInfo) -> End
         .and_then(|discovery| discovery.name.clone())
         .filter(|name| !name.is_empty());
     Endpoint {
+        config: instance
+            .as_ref()
+            .map(|instance| instance.config().to_string()),
         app: instance.map(|instance| instance.app().to_string()),
         serving,
         task: task.key.task.to_string(),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use regency_api::endpoints::{AppPort, Vip};
 use regency_routing::VipHost;
-use regency_services::{Catalog, Unrestricted};
+use regency_services::Catalog;
 use regency_workload::stable_ports::{PortRecord, PortTarget};
 
 /// The identity of a VIP's stable port.
@@ -41,24 +41,24 @@ impl VipKey {
     }
 }
 
-/// The VIPs of all apps, from the published version of each, or else from its newest.
+/// The published VIPs of all apps.
 pub(crate) fn declared(catalog: &Catalog) -> BTreeMap<VipKey, DeclaredVip> {
     let mut vips: BTreeMap<VipKey, DeclaredVip> = BTreeMap::new();
-    for (service, newest) in catalog.apps(&Unrestricted) {
-        let definition = service.published_version().map_or(newest, AsRef::as_ref);
-        // ACLs restrict only routes, so they make no difference to VIPs.
-        let has_acls = false;
-        for label in catalog.publication_in_force(service, has_acls).vips {
+    // ACLs restrict only routes, so they make no difference to VIPs.
+    let has_acls = false;
+    for (service, publication) in catalog.publications(has_acls) {
+        let (role, author) = service.publisher().unwrap_or_default();
+        for label in publication.vips {
             let key = VipKey {
-                role: definition.app.role.clone(),
+                role: role.to_owned(),
                 host: label.host,
                 port: label.port,
             };
             let vip = vips.entry(key).or_default();
-            vip.author.clone_from(&definition.author);
-            // If an upgrade renames the port, the old instances still have its former name.
-            let former_names = service.former_port_names(&label.port_name);
-            let names = [label.port_name].into_iter().chain(former_names);
+            vip.author = author.map(str::to_owned);
+            // If an upgrade renames the port, its instances have different names for it.
+            let other_names = service.other_port_names(&label.port_name);
+            let names = [label.port_name].into_iter().chain(other_names);
             vip.backends.extend(names.map(|port_name| AppPort {
                 app: service.id.to_string(),
                 port_name,

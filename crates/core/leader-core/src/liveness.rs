@@ -4,6 +4,8 @@
 //! earlier silence is kept in the state as a suspicion, which a change of leader does not clear. Time in which the
 //! leader could not receive does not count; see [`listening`](crate::listening).
 //!
+//! An agent whose stream to this leader has ended is suspected at once, so that traffic leaves a machine that shuts down.
+//!
 //! A leader marks an agent only after it has itself waited for a third of the timeout, the *grace*. If terms keep ending
 //! sooner than that, no leader would ever mark it. Leadership is then *unsteady*, and the wait shrinks.
 //!
@@ -160,17 +162,17 @@ impl Thresholds {
             silent,
             not_listening_for,
             has_had_contact,
-            ..
+            left,
         } = presence;
         let grace_min = self.grace_min_for(presence);
         let Some(since) = agent.suspect_since else {
-            return if silent >= grace_min {
+            return if left || silent >= grace_min {
                 Judgement::Suspect
             } else {
                 Judgement::Unchanged
             };
         };
-        if has_had_contact && silent < self.grace {
+        if has_had_contact && !left && silent < self.grace {
             return Judgement::ClearSuspicion;
         }
         let suspected_for = now.since(since).to_std();
@@ -183,7 +185,7 @@ impl Thresholds {
         let has_long_listening_gap = not_listening_for >= self.grace;
         let overstates_silence = has_long_listening_gap && suspected_for >= silent + self.grace;
         if overstates_silence {
-            return if silent >= grace_min {
+            return if left || silent >= grace_min {
                 Judgement::RestartSuspicion
             } else {
                 Judgement::ClearSuspicion

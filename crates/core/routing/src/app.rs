@@ -6,8 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_api::endpoints::RouteBackend;
-
 use crate::claim::Claim;
 use crate::label::{Diagnostics, Label, limit_messages};
 use crate::port::LabelledPort;
@@ -42,6 +40,8 @@ pub struct AppRouting {
     pub(crate) objects: BTreeMap<ObjectKey, TraefikObject>,
     /// Only valid routers. The key has the rule, entry points and other fields by which Traefik matches requests.
     pub(crate) routers_by_match_criteria: BTreeMap<String, ObjectKey>,
+    /// The name of each port, or else its index.
+    pub(crate) port_names: Vec<String>,
     pub(crate) diagnostics: Diagnostics,
 }
 
@@ -64,6 +64,10 @@ impl AppRouting {
         Self {
             routers_by_match_criteria: routers.collect(),
             dns_names: dns::app_names(app.id),
+            port_names: (0..)
+                .zip(app.ports)
+                .map(|(index, port)| port.name_or_index(index))
+                .collect(),
             vips,
             objects,
             diagnostics,
@@ -82,50 +86,21 @@ impl AppRouting {
         &self.diagnostics.warnings
     }
 
-    /// The old and the new index, if an upgrade from `earlier` moves a route away from an unnamed port. That deserves a
-    /// warning: if a route moves from port 0 to port 1, the old instances also get its requests at their port 1.
-    #[must_use]
-    pub fn moved_port(&self, earlier: &Self) -> Option<(u16, u16)> {
-        let mut removed = earlier.backends_missing_from(self);
-        // A port without a name has its index as its name.
-        let unnamed = removed.find(|port| port.port_name == port.port_index.to_string())?;
-        let added = self.backends_missing_from(earlier).next()?;
-        Some((unnamed.port_index, added.port_index))
-    }
-
-    /// Whether an upgrade from `earlier` changes the scheme of a routed port, as from HTTP to HTTPS. That deserves a
-    /// warning: the old instances are called with the new scheme too.
-    #[must_use]
-    pub fn changes_scheme(&self, earlier: &Self) -> bool {
-        let mut changed = self
-            .backends()
-            .filter(|new| !earlier.backends().any(|old| old == *new));
-        changed.any(|new| {
-            earlier
-                .backends()
-                .any(|old| old.port_name == new.port_name && old.scheme != new.scheme)
-        })
-    }
-
     /// Whether it asks for the same VIPs as `other`.
     #[must_use]
     pub fn has_same_vips(&self, other: &Self) -> bool {
         self.vips.keys().eq(other.vips.keys())
     }
 
-    fn backends(&self) -> impl Iterator<Item = &RouteBackend> {
-        self.objects
-            .values()
-            .filter_map(|object| object.backend.as_ref())
+    /// The services and middlewares that its objects refer to.
+    pub(crate) fn references(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.objects.values().flat_map(TraefikObject::references)
     }
 
-    /// The backends for which `other` has neither one of the same port name nor one of the same index.
-    fn backends_missing_from(&self, other: &Self) -> impl Iterator<Item = &RouteBackend> {
-        self.backends().filter(|own| {
-            !other.backends().any(|theirs| {
-                theirs.port_name == own.port_name || theirs.port_index == own.port_index
-            })
-        })
+    /// Those of its references that another app must define.
+    pub(crate) fn foreign_references(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.references()
+            .filter(|key| !self.objects.contains_key(key))
     }
 
     /// The names that the app asks to own: its DNS names, VIPs, objects, and the hosts of its routes.

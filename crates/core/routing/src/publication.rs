@@ -7,6 +7,7 @@
 
 mod addresses;
 mod checks;
+mod configurations;
 
 use regency_api::endpoints::RouteObject;
 
@@ -15,7 +16,7 @@ use crate::app::name_in_traefik;
 use crate::claim::Claim;
 use crate::label::limit_messages;
 use crate::registry::{NameRegistry, RegisteredApp};
-use crate::traefik::key::{ObjectKey, ObjectKind, Protocol};
+use crate::traefik::key::{ObjectKey, ObjectKind};
 use crate::vip::VipLabel;
 
 /// The published part of an app's routing.
@@ -29,8 +30,25 @@ pub struct Publication {
     pub vips: Vec<VipLabel>,
     /// What is left out, why, and what to do. No app of another owner is named.
     pub problems: Vec<String>,
-    /// Its accepted routers, including shared ones that another app publishes. A UDP router has no rule.
-    router_rules: Vec<(Protocol, Option<String>)>,
+    /// Those of the problems that leave out a VIP, an object or a setting.
+    pub rejections: Vec<String>,
+    /// Its accepted routers, including shared ones that another app publishes.
+    routers: Vec<AcceptedRouter>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct AcceptedRouter {
+    key: ObjectKey,
+    /// A UDP router has none.
+    rule: Option<String>,
+    n_middlewares: usize,
+}
+
+impl Publication {
+    fn reject(&mut self, message: String, problems: &mut Vec<String>) {
+        self.rejections.push(message.clone());
+        problems.push(message);
+    }
 }
 
 impl NameRegistry {
@@ -53,13 +71,44 @@ impl NameRegistry {
         for (vip, label) in &app.routing.vips {
             match self.check_claim(app, Claim::Vip(vip.host.clone())) {
                 Ok(()) => publication.vips.push(vip.clone()),
-                Err(refusal) => problems.push(format!("a VIP is left out: {label}: {refusal}")),
+                Err(refusal) => publication.reject(
+                    format!("a VIP is left out: {label}: {refusal}"),
+                    &mut problems,
+                ),
             }
         }
         self.add_routes(&mut publication, app, is_unrestricted, &mut problems);
         problems.extend(self.competing_router_problems(app));
         limit_messages(&mut problems);
         publication.problems = [&app.routing.diagnostics.errors[..], &problems].concat();
+        publication
+            .rejections
+            .splice(..0, app.routing.diagnostics.errors.iter().cloned());
+        publication
+    }
+
+    /// As [`Self::publish`], for an app whose rights are unknown. A router that may have been permitted before is closed
+    /// on the app's own hosts, so that its requests do not reach a wider one.
+    #[must_use]
+    pub fn publish_without_grant(&self, app: &str) -> Publication {
+        let is_unrestricted = false;
+        let mut publication = self.publish(app, is_unrestricted);
+        let hosts = publication.routed_hosts();
+        let Some(app) = self.registered_app(app).filter(|_| !hosts.is_empty()) else {
+            return publication;
+        };
+        for (object_index, object) in app.routing.objects.values().enumerate() {
+            if let Some(stand_in) = &object.stand_in
+                && ObjectChecker::new(self, is_unrestricted)
+                    .check_requirements(app, &stand_in.requirements)
+                    .is_err()
+            {
+                let narrowed = stand_in.on_hosts(&hosts);
+                publication
+                    .routes
+                    .extend(narrowed.routes(&name_in_traefik(&app.id), object_index));
+            }
+        }
         publication
     }
 
@@ -71,7 +120,6 @@ impl NameRegistry {
         is_unrestricted: bool,
         problems: &mut Vec<String>,
     ) {
-        let routes = &mut publication.routes;
         let mut is_router_served = Vec::new();
         for (object_index, (key, object)) in app.routing.objects.iter().enumerate() {
             let mut checker = ObjectChecker::new(self, is_unrestricted);
@@ -79,17 +127,26 @@ impl NameRegistry {
             if object.is_valid {
                 match checker.check_object(app, key) {
                     Ok(settings_app) => {
-                        routes.extend(accepted_route(app, key, settings_app, problems));
+                        publication
+                            .routes
+                            .extend(accepted_route(app, key, settings_app, problems));
                         if key.kind == ObjectKind::Router {
-                            let rule = object.settings["rule"].as_str().map(str::to_owned);
-                            publication.router_rules.push((key.protocol, rule));
+                            publication.routers.push(AcceptedRouter {
+                                key: key.clone(),
+                                rule: object.settings["rule"].as_str().map(str::to_owned),
+                                n_middlewares: object.settings["middlewares"]
+                                    .as_array()
+                                    .map_or(0, Vec::len),
+                            });
                             is_router_served.push(
                                 object.shares_requests_with(&settings_app.routing.objects[key]),
                             );
                         }
                         continue;
                     }
-                    Err(refusal) => problems.push(format!("{key} is left out: {refusal}")),
+                    Err(refusal) => {
+                        publication.reject(format!("{key} is left out: {refusal}"), problems)
+                    }
                 }
             }
             if let Some(stand_in) = &object.stand_in
@@ -98,12 +155,17 @@ impl NameRegistry {
                     .is_ok()
             {
                 // The index gives each stand-in of the app a different name.
-                routes.extend(stand_in.routes(&name_in_traefik(&app.id), object_index));
+                publication
+                    .routes
+                    .extend(stand_in.routes(&name_in_traefik(&app.id), object_index));
             }
         }
         // Such as a copy for staging, with another host but the same names in its labels.
         if !is_router_served.is_empty() && !is_router_served.contains(&true) {
-            routes.iter_mut().for_each(|route| route.backend = None);
+            publication
+                .routes
+                .iter_mut()
+                .for_each(|route| route.backend = None);
             problems.push("it gets no requests, because each of its routers is set aside for one with other hosts".to_owned());
         }
     }

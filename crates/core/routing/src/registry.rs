@@ -4,6 +4,7 @@
 //! one owner define the router `web`, two of them alike, that claim has two *variants*, with the app counts 2 and 1.
 
 mod old_versions;
+mod references;
 mod withholding;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,6 +146,18 @@ impl NameRegistry {
 
     pub(crate) fn registered_app(&self, app: &str) -> Option<&RegisteredApp> {
         self.apps.get(app).map(Arc::as_ref)
+    }
+
+    /// The ids of the apps that have a name.
+    pub(crate) fn claimants(&self, claim: Claim) -> impl Iterator<Item = Arc<str>> {
+        let first = self.variants(&claim).next();
+        let start = first.map(|variant| Arc::new(AppClaim::new(&claim, variant, "")));
+        let following = start
+            .into_iter()
+            .flat_map(|start| self.app_claims.range(start..));
+        following
+            .take_while(move |it| it.claim == claim)
+            .map(|it| Arc::clone(&it.app))
     }
 
     /// Whether the name is claimed by several apps that may not share it.

@@ -86,10 +86,9 @@ pub struct Catalog {
     pub(crate) every_agent_apps: OrdSet<PathId>,
     /// The host names, routes and VIPs that the newest definitions claim.
     pub(crate) names: NameRegistry,
-    /// The names claimed by old versions that still serve while the newest version waits at a *gate*, which means that
-    /// it waits for its dependencies, its `beforeDeploy` command or the promotion of its canary.
-    pub(crate) names_behind_gates: NameRegistry,
-    /// The cache of [`Self::publication_in_force`]: `names`, with `names_behind_gates` in place of those apps.
+    /// The names claimed by old versions whose routes are still published.
+    pub(crate) names_of_old_versions: NameRegistry,
+    /// The cache of [`Self::names_in_force`].
     pub(crate) names_in_force: Arc<OnceLock<NameRegistry>>,
     /// The service ports of the newest definitions.
     pub(crate) service_ports: ServicePorts,

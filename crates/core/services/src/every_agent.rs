@@ -55,11 +55,11 @@ impl Catalog {
     /// What an instance of each `everyAgent` app needs of its agent. A new agent gets those whose constraints it matches.
     #[must_use]
     pub fn every_agent_shapes(&self, default_roles: AcceptedRoles) -> Vec<Shape<'_>> {
-        // While an upgrade waits, as at its canaries, the published version is the old one, which may lack `everyAgent`.
+        // While an upgrade waits, as at its canaries, the version in force is the old one, which may lack `everyAgent`.
         let definitions = self
             .every_agent_apps
             .iter()
-            .filter_map(|id| self.service(id)?.published_version())
+            .filter_map(|id| self.service(id)?.version_in_force())
             .filter(|it| it.app.every_agent);
         definitions
             .map(|it| shape::ignoring_other_instances(self, it, default_roles))

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use regency_state::model::Task;
-use regency_types::{TaskId, TaskState, WallTime};
+use regency_types::{ClusterTime, RELAPSE_SUFFIX, TaskId, TaskState, WallTime};
 use regency_wire::app_volumes::INSTANCE_ID_INFIX;
 use regency_wire::check_options::CheckOptions;
 use regency_wire::v1::{self, TaskInfo, TaskStatus};
@@ -42,6 +42,19 @@ pub struct Instance {
     pub(crate) is_on_draining_agent: bool,
     /// Whether it has been unreachable for so long that it is not listed; the catalog records it.
     pub(crate) is_expunged: bool,
+    /// The catalog records it.
+    pub(crate) contact: Contact,
+}
+
+/// What the masters know of the agent of an instance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Contact {
+    /// No leader has missed it.
+    Attached,
+    /// It is disconnected or unreachable, and was last heard at this time.
+    Lost(ClusterTime),
+    /// It is lost, and other tasks may have the ports: another agent has its address, or it has not reported since a restore.
+    Uncertain,
 }
 
 impl Instance {
@@ -89,6 +102,7 @@ impl Instance {
             is_warm: labels.warm_up_ms() == 0,
             is_on_draining_agent: false,
             is_expunged: false,
+            contact: Contact::Attached,
             labels,
             host,
         }
@@ -110,6 +124,12 @@ impl Instance {
     #[must_use]
     pub fn version(&self) -> Version {
         self.labels.version
+    }
+
+    /// The version that introduced its configuration.
+    #[must_use]
+    pub fn config(&self) -> Version {
+        self.labels.config
     }
 
     /// The host name of its agent.
@@ -186,6 +206,11 @@ impl Instance {
     /// The reason why its health check fails, if its agent has reported one.
     pub(crate) fn health_failure(&self) -> Option<&str> {
         self.message.strip_prefix(CheckOptions::FAILURE_PREFIX)
+    }
+
+    /// Whether it fails a health check that it has passed before, and is below its limit of failures.
+    pub(crate) fn has_relapsed(&self) -> bool {
+        self.healthy == Some(false) && self.message.ends_with(RELAPSE_SUFFIX)
     }
 
     /// Whether it has failed before its command began.

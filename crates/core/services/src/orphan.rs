@@ -63,7 +63,7 @@ impl Service {
     }
 
     /// Whether the app has launched the instance or taken it over. An instance with volumes belongs to their owner.
-    fn is_own_instance(&self, definition: &Definition, instance: &Instance) -> bool {
+    pub(crate) fn is_own_instance(&self, definition: &Definition, instance: &Instance) -> bool {
         if let Some(volumes) = self.mounted_volumes(instance) {
             // Requests to wipe volumes are left out: only the owner of the volumes matters here.
             let no_wipes = WipedInstances::new();

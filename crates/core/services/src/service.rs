@@ -42,6 +42,8 @@ pub(crate) struct ServiceCache {
     pub(crate) json: [OnceLock<Arc<str>>; 8],
     /// Whether exactly its `target_agents` have instances.
     pub(crate) covers_its_agents: OnceLock<bool>,
+    /// The doubtful instances that get traffic.
+    doubtful_in_use: OnceLock<Arc<BTreeSet<TaskId>>>,
 }
 
 /// All state kept under the id of an app, even after its deletion.
@@ -159,6 +161,11 @@ impl Service {
             let is_expected_back = || instance.is_active() && !instance.is_expunged;
             instance.is_live_and_reachable() || is_expected_back()
         })
+    }
+
+    /// All instances that the state has, also ended ones and those that were given up.
+    pub fn all_instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
+        self.instances.values()
     }
 
     /// The failures of its newest configuration, if it had any.

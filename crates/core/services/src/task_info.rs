@@ -11,7 +11,9 @@ use regency_wire::v1::container_info::docker_info;
 use regency_wire::v1::{self, TaskInfo, discovery_info};
 use regency_workload::template::{ContainerTemplate, kill_policy, labels, upstream_label};
 
-pub(crate) use self::instance_labels::{InstanceLabels, LABEL_PREFIX, UPGRADE_WARM_UP_SECONDS};
+pub(crate) use self::instance_labels::{
+    InstanceLabels, LABEL_PREFIX, UPGRADE_WARM_UP_SECONDS, WITHHELD_LABEL,
+};
 use crate::Definition;
 use crate::app::{App, Container, NetworkMode, ResourceLimit};
 

@@ -20,7 +20,17 @@ impl Catalog {
     /// The warnings of one app.
     #[must_use]
     pub fn warnings(&self, definition: &Definition, rights: &dyn Rights) -> Vec<String> {
-        let mut warnings = self.discovery_warnings(definition, rights);
+        self.warnings_since(self, definition, rights)
+    }
+
+    /// The warnings of one app after a request that was planned on `before`.
+    pub(crate) fn warnings_since(
+        &self,
+        before: &Self,
+        definition: &Definition,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
+        let mut warnings = self.discovery_warnings(before, definition, rights);
         let missing = self.missing_dependencies(definition).take(WARNINGS_MAX);
         warnings.extend(missing.map(|path| format!("it depends on {path}, which is no app and no group with apps, so nothing is waited for")));
         warnings.extend(self.placement_warning(definition));
@@ -31,13 +41,18 @@ impl Catalog {
 
     /// The warnings of all apps that a request has named, each with the id of its app.
     #[must_use]
-    pub fn request_warnings(&self, request: &Deployment, rights: &dyn Rights) -> Vec<String> {
+    pub fn request_warnings(
+        &self,
+        before: &Self,
+        request: &Deployment,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
         let definitions = request
             .scope
             .iter()
             .filter_map(|id| Some((id, self.app(id, rights).ok()?.1)));
         let mut all = definitions.flat_map(|(id, definition)| {
-            self.warnings(definition, rights)
+            self.warnings_since(before, definition, rights)
                 .into_iter()
                 .map(move |text| format!("{id}: {text}"))
         });

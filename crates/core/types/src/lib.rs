@@ -17,7 +17,7 @@ pub use id::{
     validate_id,
 };
 pub use secret_name::{InvalidSecretName, secret_name};
-pub use task_state::TaskState;
+pub use task_state::{RELAPSE_SUFFIX, TaskState};
 pub use time::{ClusterTime, DurationMs, WallTime};
 
 /// Number of a raft term, as the consensus library counts them.

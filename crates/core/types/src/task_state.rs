@@ -2,6 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Ends the message of a failed health check if the task has passed it before, and is below its limit of failures. Masters
+/// go by it, so it must not change.
+pub const RELAPSE_SUFFIX: &str = "; it has passed before";
+
 /// State of a task, with the numbers of `mesos.v1.TaskState`.
 ///
 /// Stored in its partition-aware form; `TASK_LOST` is substituted when a status is encoded for

@@ -30,7 +30,7 @@ pub struct EndpointList {
     /// The endpoints of one task are adjacent, and replace its earlier ones.
     #[serde(default)]
     pub endpoints: Vec<Endpoint>,
-    /// The apps that have a definition.
+    /// The apps that have a definition, and orphans.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub apps: Vec<PublishedApp>,
     /// The stable ports in use.
@@ -77,13 +77,17 @@ pub enum ItemKey {
     Other,
 }
 
-/// One port of a task that has neither ended nor become unreachable. A task without ports has one endpoint.
+/// One port of a task that has not ended; of an unreachable one only while it gets traffic. A task without ports has one
+/// endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Endpoint {
     /// The id of its app; absent for the tasks of jobs and other frameworks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub app: Option<String>,
+    /// The configuration of its app that the task runs; see [`RouteBackend::configs`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub config: Option<String>,
     /// The name of the port, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port_name: Option<String>,
@@ -169,6 +173,21 @@ pub struct RouteBackend {
     // The URL scheme, such as `http`, with which Traefik calls the app's instances.
     /// Of its URLs; absent for TCP and UDP.
     pub scheme: Option<String>,
+    /// How the instances of other configurations are called instead, by their [`Endpoint::config`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub configs: BTreeMap<String, ConfigBackend>,
+}
+
+/// The port behind a service of Traefik at the instances of one configuration.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ConfigBackend {
+    /// The position of the port; absent if they are no servers of this service.
+    pub port_index: Option<u16>,
+    /// Of their URLs; absent for TCP and UDP.
+    pub scheme: Option<String>,
+    /// Whether their labels give the service another health check. It then has none while one of them serves.
+    pub has_other_health_check: bool,
 }
 
 /// A TCP port that each `regency discovery` forwards to serving instances.

@@ -46,6 +46,9 @@ pub struct ChangePlan {
     /// What would become of its persistent volumes.
     #[serde(skip_serializing_if = "VolumeChanges::is_empty")]
     pub volumes: VolumeChanges,
+    /// The traffic that it would cut off, for which `keepTraffic` refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<String>,
     /// Upstreams that lead nowhere, and labels that have no effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,

@@ -10,7 +10,7 @@ use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use regency_services::request::{Context, KillMode, Plan, Request, TaskSelection};
-use regency_services::{Action, Deployment, Error, view};
+use regency_services::{Action, Catalog, Deployment, Error, Rights, view};
 use regency_workload::store::Store;
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ use crate::api::forward::REQUEST_ID;
 use crate::api::spawn_on_read_pool;
 use crate::api::workload::{WriteOutcome, WritePlan};
 use crate::leader::Leader;
-use crate::write_queue::PlanBase;
+use crate::write_queue::{Change, PlanBase};
 
 /// Plans a request, commits it unless it is a dry run, and builds the response.
 pub(in crate::api) async fn answer(
@@ -39,10 +39,11 @@ pub(in crate::api) async fn answer(
         mut after,
     } = write.await?;
     let warnings = wants_warnings.then(|| {
-        after
-            .clone()
-            .services()
-            .request_warnings(&deployment, &context.rights)
+        after.clone().services().request_warnings(
+            &after.services_before_change(),
+            &deployment,
+            &context.rights,
+        )
     });
     if !context.parameters.is_dry_run()? {
         return Ok(committed_response(
@@ -133,13 +134,45 @@ fn plan(
     {
         request.check_version(&catalog, &expected_version)?;
     }
+    let change = Change::from(writes);
+    if parameters.bool_or("keepTraffic", false)? && !change.is_empty() {
+        refuse_lost_traffic(
+            &catalog,
+            base.clone(),
+            &change,
+            &deployment,
+            &context.rights,
+        )?;
+    }
     Ok(WritePlan {
-        change: writes.into(),
+        change,
         audit: Some(audit_record(request, &deployment)),
         // `request.plan` detects a retry itself.
         stores_result_for_retry: false,
         result: deployment,
     })
+}
+
+fn refuse_lost_traffic(
+    before: &Catalog,
+    mut base: PlanBase,
+    change: &Change,
+    deployment: &Deployment,
+    rights: &dyn Rights,
+) -> Result<(), Error> {
+    // A change that the state refuses is reported when the queue applies it.
+    if base.apply(change).is_err() {
+        return Ok(());
+    }
+    let after = base.services();
+    for app in &deployment.scope {
+        if let Some(reason) = after.refusal(before, deployment, app, rights) {
+            return Err(Error::Conflict(format!(
+                "{app} is not changed: {reason}. Correct that, or accept it with --force"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, String) {

@@ -84,6 +84,13 @@ impl Route {
         self.query::<bool>("force", "Override deployments in progress.")
     }
 
+    fn accepts_keep_traffic(&mut self) -> &mut Self {
+        self.query::<bool>(
+            "keepTraffic",
+            "Refuse a label that costs a route, and the loss of a port in use.",
+        )
+    }
+
     fn accepts_dry_run(&mut self) -> &mut Self {
         self.query::<bool>("dryRun", "Change nothing, and return the steps.")
             .query::<bool>(
@@ -98,6 +105,7 @@ impl Route {
         self.returns::<DeploymentResult<'_>>(200)
             .accepts_force()
             .accepts_dry_run()
+            .accepts_keep_traffic()
             .query::<bool>(
                 "warnings",
                 "Also return the upstreams that lead nowhere, and the labels without effect.",
@@ -232,6 +240,7 @@ fn add_app_routes(api: &mut RouteTable) {
     )
     .writes(|request| Ok(Request::Promote(request.app_id()?)))
     .query::<bool>("force", "Also if the canaries do not serve.")
+    .accepts_keep_traffic()
     .query::<u32>("ifVersion", "Only if the newest version has this number.")
     .returns::<DeploymentResult<'_>>(200)
     .accepts_dry_run();

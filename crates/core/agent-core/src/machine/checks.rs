@@ -3,7 +3,7 @@
 //! Consecutive failures and the remaining grace period are kept in memory: after a restart the agent counts again,
 //! because nothing was checked while it was down. Whether a task was ever healthy is durable.
 
-use regency_types::{DurationMs, TaskState};
+use regency_types::{DurationMs, RELAPSE_SUFFIX, TaskState};
 
 use super::kills::kill_started;
 use super::state::Core;
@@ -138,6 +138,15 @@ fn on_health_check_failed(
     health.failures = health.failures.saturating_add(1);
     let has_failed_too_often = health.failures >= rule.consecutive_failures;
     let grace = task.launch.kill_grace;
+    let has_relapsed =
+        task.was_healthy && !has_failed_too_often && rule.consecutive_failures < u32::MAX;
+    let message = message.map(|it| {
+        if has_relapsed {
+            it + RELAPSE_SUFFIX
+        } else {
+            it
+        }
+    });
     // Each failure that counts is reported, not only the first (Mesos, checks/health_checker.cpp).
     report_health(core, id, Some(false), message, cx);
     if has_failed_too_often {

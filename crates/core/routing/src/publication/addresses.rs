@@ -1,43 +1,93 @@
-//! The comparison of the hosts and virtual IPs (VIPs) at which clients reach two versions of an app.
+//! The comparison of the routes, hosts and virtual IPs (VIPs) at which clients reach two versions of an app.
 
 use std::collections::BTreeSet;
 
-use super::Publication;
+use super::{AcceptedRouter, Publication};
+use crate::claim::Claim;
 use crate::dns::literal_host;
 use crate::label::quote;
+use crate::registry::NameRegistry;
 use crate::traefik::rule::Rule;
 
-impl Publication {
-    /// The addresses that `earlier` has and this lacks, each as a phrase such as `a route for the host "shop.example"`.
+impl NameRegistry {
+    /// The hosts and VIPs that an app had in `earlier`, and that neither it has in `later` nor another app. Each is a phrase
+    /// such as `a route for the host "shop.example"`.
     #[must_use]
-    pub fn lost_addresses(&self, earlier: &Self) -> Vec<String> {
-        let mut lost: Vec<String> = (&earlier.routed_hosts() - &self.routed_hosts())
+    pub fn lost_addresses(&self, [earlier, later]: [&Publication; 2]) -> Vec<String> {
+        let is_unrestricted = true;
+        let claimants = |claim| {
+            self.claimants(claim)
+                .map(|app| self.publish(&app, is_unrestricted))
+        };
+        let lost_hosts = &earlier.routed_hosts() - &later.routed_hosts();
+        let mut lost: Vec<String> = lost_hosts
             .iter()
+            .filter(|host| {
+                !claimants(Claim::Host((*host).clone())).any(|it| it.routed_hosts().contains(*host))
+            })
             .map(|host| format!("a route for the host {}", quote(host)))
             .collect();
         // A rule need not name a host.
-        let has_lost_last_router = self.router_rules.is_empty() && !earlier.router_rules.is_empty();
-        if lost.is_empty() && has_lost_last_router {
+        if lost_hosts.is_empty() && later.routers.is_empty() && !earlier.routers.is_empty() {
             lost.push("any route".to_owned());
         }
-        lost.extend(&earlier.vip_phrases() - &self.vip_phrases());
+        for vip in &earlier.vips {
+            let has_vip = |it: &Publication| {
+                it.vips
+                    .iter()
+                    .any(|it| it.host == vip.host && it.port == vip.port)
+            };
+            if !has_vip(later) && !claimants(Claim::Vip(vip.host.clone())).any(|it| has_vip(&it)) {
+                lost.push(format!("the VIP {}:{}", vip.host, vip.port));
+            }
+        }
         lost
     }
+}
 
-    fn routed_hosts(&self) -> BTreeSet<String> {
-        let rules = self.router_rules.iter().filter_map(|(protocol, rule)| {
-            let rule = Rule::parse(*protocol, rule.as_ref()?);
+impl Publication {
+    /// The first route or VIP of `earlier` that this lacks, or whose middlewares it lacks in part, as a phrase.
+    #[must_use]
+    pub fn first_loss(&self, earlier: &Self) -> Option<String> {
+        let of_routers = earlier.routers.iter().find_map(|old| {
+            let name = old
+                .rule
+                .as_deref()
+                .map_or(old.key.to_string(), |it| format!("route {}", quote(it)));
+            let is_alike = |new: &&AcceptedRouter| {
+                new.key == old.key || (new.rule.is_some() && new.rule == old.rule)
+            };
+            match self
+                .routers
+                .iter()
+                .filter(is_alike)
+                .map(|it| it.n_middlewares)
+                .max()
+            {
+                None => Some(format!("the {name}")),
+                Some(n) => (n < old.n_middlewares).then(|| format!("a middleware of the {name}")),
+            }
+        });
+        of_routers.or_else(|| {
+            let mut vips = earlier.vips.iter();
+            let lost = vips.find(|old| {
+                !self
+                    .vips
+                    .iter()
+                    .any(|it| it.host == old.host && it.port == old.port)
+            })?;
+            Some(format!("the VIP {}:{}", lost.host, lost.port))
+        })
+    }
+
+    pub(super) fn routed_hosts(&self) -> BTreeSet<String> {
+        let rules = self.routers.iter().filter_map(|router| {
+            let rule = Rule::parse(router.key.protocol, router.rule.as_ref()?);
             Some(rule.expect("the rule of an accepted router is valid"))
         });
         rules
             .flat_map(|rule| rule.routed_hosts)
             .filter_map(|host| literal_host(&host))
-            .collect()
-    }
-
-    fn vip_phrases(&self) -> BTreeSet<String> {
-        let vips = self.vips.iter();
-        vips.map(|vip| format!("the VIP {}:{}", vip.host, vip.port))
             .collect()
     }
 }

@@ -260,7 +260,8 @@ fn an_upgrade_loses_the_hosts_and_vips_that_it_no_longer_names() {
             cluster.is_unrestricted = true;
             cluster.publish("/shop/web")
         };
-        let addresses = publish(later).lost_addresses(&publish(earlier));
+        let addresses =
+            crate::NameRegistry::default().lost_addresses([&publish(earlier), &publish(later)]);
         assert_eq!(addresses.concat(), lost, "{earlier} -> {later}");
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use regency_api::endpoints::{Endpoint, PublishedApp, RouteBackend, RouteObject};
+use regency_api::endpoints::{ConfigBackend, Endpoint, PublishedApp, RouteBackend, RouteObject};
 use serde_json::{Map, Value, json};
 
 use super::key::{ObjectKey, ObjectKind, Protocol};
@@ -20,6 +20,8 @@ struct MergedObject {
     settings: Map<String, Value>,
     /// By URL or address.
     servers: BTreeMap<String, Value>,
+    /// Whether a server expects another health check than that of the settings.
+    has_mixed_health_checks: bool,
 }
 
 /// Joins the routes of all apps with their serving endpoints, which `endpoints_of` returns for the id of an app.
@@ -39,6 +41,9 @@ pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
     for ((key, mut object), name) in objects.into_iter().zip(names) {
         if let Some(Value::Object(balancer)) = object.settings.get_mut("loadBalancer") {
             balancer.insert("servers".to_owned(), object.servers.into_values().collect());
+            if object.has_mixed_health_checks {
+                balancer.remove("healthCheck");
+            }
         }
         document[key.protocol.name()][key.kind.plural()][name] = object.settings.into();
     }
@@ -116,8 +121,9 @@ impl MergedObject {
         let Some(backend) = &route.backend else {
             return;
         };
-        for address in serving_addresses(protocol, backend, endpoints) {
-            let (field, target) = match &backend.scheme {
+        for (address, own) in serving_addresses(protocol, backend, endpoints) {
+            self.has_mixed_health_checks |= own.is_some_and(|it| it.has_other_health_check);
+            let (field, target) = match own.map_or(&backend.scheme, |it| &it.scheme) {
                 Some(scheme) => ("url", format!("{scheme}://{address}")),
                 None => ("address", address.to_string()),
             };
@@ -128,20 +134,23 @@ impl MergedObject {
     }
 }
 
-/// The addresses of the backend's port at all tasks that take traffic. The port is found by its name, or by
-/// its index in a task that has no port of that name.
-fn serving_addresses(
+/// The addresses of the backend's port at all tasks that take traffic, each with the backend of its own configuration if
+/// that differs. Otherwise the port is found by its name, or by its index in a task that has no port of that name.
+fn serving_addresses<'a>(
     protocol: Protocol,
-    backend: &RouteBackend,
+    backend: &'a RouteBackend,
     endpoints: &[&Endpoint],
-) -> Vec<SocketAddr> {
+) -> Vec<(SocketAddr, Option<&'a ConfigBackend>)> {
+    let own_backend = |endpoint: &Endpoint| backend.configs.get(endpoint.config.as_ref()?);
     let tasks_with_name: BTreeSet<&str> = endpoints
         .iter()
         .filter(|endpoint| endpoint.is_port(&backend.port_name))
         .map(|endpoint| endpoint.task.as_str())
         .collect();
     let is_backend = |endpoint: &Endpoint| {
-        if tasks_with_name.contains(endpoint.task.as_str()) {
+        if let Some(own) = own_backend(endpoint) {
+            own.port_index == Some(endpoint.port_index)
+        } else if tasks_with_name.contains(endpoint.task.as_str()) {
             endpoint.is_port(&backend.port_name)
         } else {
             endpoint.port_index == backend.port_index
@@ -156,7 +165,10 @@ fn serving_addresses(
                 .as_deref()
                 .is_none_or(|name| name == protocol.transport())
         })
-        .filter_map(|endpoint| Some(SocketAddr::new(endpoint.address?, endpoint.port?)))
+        .filter_map(|endpoint| {
+            let address = SocketAddr::new(endpoint.address?, endpoint.port?);
+            Some((address, own_backend(endpoint)))
+        })
         .collect()
 }
 

@@ -280,6 +280,7 @@ impl<'a> ObjectDraft<'a> {
                 port_name: ports[usize::from(port_index)].name_or_index(port_index),
                 port_index,
                 scheme: is_http.then(|| scheme.unwrap_or("http").to_owned()),
+                ..RouteBackend::default()
             }),
             Err(error) => {
                 self.reject(port.map_or(self.first_label, |port| port.label), &error);

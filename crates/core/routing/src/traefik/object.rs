@@ -51,6 +51,11 @@ impl TraefikObject {
         self.route_with(key, self.settings.clone())
     }
 
+    /// The services and middlewares that it refers to.
+    pub(crate) fn references(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.requirements.iter().flat_map(|it| &it.references)
+    }
+
     /// Whether two routers have the same rule, or a host in common.
     pub(crate) fn shares_requests_with(&self, other: &Self) -> bool {
         let mut hosts = self.requirements.iter().flat_map(|it| &it.hosts);

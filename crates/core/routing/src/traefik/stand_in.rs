@@ -4,6 +4,8 @@
 //! Otherwise they would reach a router with a wider rule: `/admin` would be served without its
 //! authentication.
 
+use std::collections::BTreeSet;
+
 use regency_api::endpoints::RouteObject;
 use serde_json::{Map, Value, json};
 
@@ -54,6 +56,23 @@ impl StandInRouter {
             settings,
             requirements: requirements.clone(),
         })
+    }
+
+    /// This stand-in for the requests to some hosts only.
+    pub(crate) fn on_hosts(&self, hosts: &BTreeSet<String>) -> Self {
+        let mut settings = self.settings.clone();
+        let rule = self.settings["rule"].as_str().unwrap_or_default();
+        let hosts: Vec<_> = hosts.iter().map(|host| format!("Host(`{host}`)")).collect();
+        settings.insert(
+            "rule".to_owned(),
+            format!("({}) && ({rule})", hosts.join(" || ")).into(),
+        );
+        // Traefik's default is the length of the rule ("Priority Calculation" in its manual).
+        settings.entry("priority").or_insert(rule.len().into());
+        Self {
+            settings,
+            requirements: Requirements::default(),
+        }
     }
 
     /// A router, and a service without servers. `number` distinguishes the stand-ins of one app.

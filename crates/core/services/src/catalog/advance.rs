@@ -7,6 +7,7 @@
 //! The catalog keeps two states: `newest_state` is the last one that it was given, and `state` is the last one that it
 //! indexed. They differ only in a cluster that has never used services, where indexing is skipped.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_state::model::Agent;
@@ -78,7 +79,11 @@ impl Catalog {
         let entry = self.services.entry(id.clone());
         let service = Arc::make_mut(entry.or_insert_with(|| Arc::new(Service::new(id.clone()))));
         service.cache = ServiceCache::default();
+        let was_reported = service.may_have_reported_labels();
         change(service);
+        if was_reported || service.may_have_reported_labels() {
+            self.names_in_force = Arc::default();
+        }
         // The change may have deleted the app, or created a new app with the same id. The last failure then belongs to
         // an app that no longer exists.
         let created = service.definition().map(|it| it.created);
@@ -102,11 +107,24 @@ impl Catalog {
         // An app with `everyAgent` keeps a set of the agents that it should run on. This agent may join or leave it.
         self.update_target_agent(change);
         let Difference { before, after } = change;
-        // Each instance records whether its agent is being drained.
-        if let (Some(old), Some(new)) = (before, after)
-            && old.evacuation != new.evacuation
-        {
-            for key in &new.tasks {
+        // Each instance records whether its agent is being drained, is in contact, or has lost its address to another.
+        fn condition(agent: &Arc<Agent>) -> impl PartialEq {
+            (
+                agent.evacuation,
+                agent.out_of_contact_since(),
+                agent.awaits_inventory,
+                &agent.spec.address,
+            )
+        }
+        if before.map(condition) != after.map(condition) {
+            let state = self.state.clone();
+            let addresses: BTreeSet<_> = before
+                .into_iter()
+                .chain(after)
+                .map(|it| &it.spec.address)
+                .collect();
+            let agents = addresses.into_iter().flat_map(|it| state.agents_at(it));
+            for key in agents.flat_map(|it| &it.tasks) {
                 self.refresh_instance(&key.task);
             }
         }

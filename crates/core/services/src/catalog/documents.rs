@@ -120,11 +120,10 @@ impl Catalog {
             Some(newest) => newest.claim_names(&mut self.names),
             None => self.names.remove(id.as_str()),
         }
-        // While the newest version waits at a gate, as for a dependency, an older version serves and keeps its names.
         let service = self.services.get(id);
-        match service.and_then(|it| it.definition_behind_gate()) {
-            Some(old) => old.claim_names(&mut self.names_behind_gates),
-            None => self.names_behind_gates.remove(id.as_str()),
+        match service.and_then(|it| it.published_old_version()) {
+            Some(old) => old.claim_names(&mut self.names_of_old_versions),
+            None => self.names_of_old_versions.remove(id.as_str()),
         }
         self.names_in_force = Arc::default();
     }

@@ -13,10 +13,11 @@ use std::sync::Arc;
 
 use regency_state::model::Task;
 use regency_state::{Difference, State};
-use regency_types::TaskId;
+use regency_types::{AgentId, TaskId};
 use regency_workload::framework;
 
 use super::Catalog;
+use crate::instance::Contact;
 use crate::{Instance, PathId, Service};
 
 impl Catalog {
@@ -82,11 +83,28 @@ impl Catalog {
             .is_some_and(|it| it.evacuation.is_some());
         Some(Arc::new(Instance {
             is_on_draining_agent,
+            contact: self.contact(&task.agent),
             is_expunged: self
                 .expunge_time(&instance)
                 .is_some_and(|due| due <= self.state.now()),
             ..instance
         }))
+    }
+
+    fn contact(&self, agent: &AgentId) -> Contact {
+        let Some(agent) = self.state.agent(agent) else {
+            return Contact::Attached;
+        };
+        let Some(since) = agent.out_of_contact_since() else {
+            return Contact::Attached;
+        };
+        let mut at_address = self.state.agents_at(&agent.spec.address);
+        match agent.awaits_inventory
+            || at_address.any(|it| it.out_of_contact_since().is_none_or(|other| other > since))
+        {
+            true => Contact::Uncertain,
+            false => Contact::Lost(since),
+        }
     }
 
     /// Parses a task that the catalog does not have yet.

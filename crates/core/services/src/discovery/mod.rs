@@ -8,9 +8,10 @@
 //! author of an app gets them as *warnings*, together with advice. Operators get a summary of them as a `Problem`, an
 //! entry in the cluster's status that names a runbook.
 
+mod losses;
 mod names;
 mod old_version;
-mod port_changes;
+mod reported;
 mod upstreams;
 
 use regency_api::problems::Problem;
@@ -25,20 +26,24 @@ pub const UPSTREAM_RUNBOOK: &str = "upstream-unknown";
 pub const ROUTE_RUNBOOK: &str = "route-unpublished";
 
 impl Catalog {
-    /// What the author of an app should know of its upstreams and labels.
+    /// What the author of an app should know of its upstreams and labels, and of the traffic that it had in `before`.
     pub(crate) fn discovery_warnings(
         &self,
+        before: &Self,
         definition: &Definition,
         rights: &dyn Rights,
     ) -> Vec<String> {
         let publication = self.publication(definition, rights.has_acls());
-        let mut warnings = self.app_upstream_faults(definition, rights);
+        let mut warnings = self.upstream_warnings(definition, rights);
         if let Some(service) = self.service(&definition.app.id) {
             warnings.extend(self.newest_route_faults(service, &publication, rights.has_acls()));
         }
         warnings.extend_from_slice(definition.app.routing().warnings());
-        warnings.extend(self.port_change_warnings(definition));
-        warnings.extend(self.lost_address_warning(definition, &publication, rights));
+        warnings.extend(
+            self.losses(before, &definition.app.id, rights)
+                .into_iter()
+                .map(|it| it.text),
+        );
         warnings.extend(self.postponed_change_warnings(definition, rights));
         if !publication.routes.is_empty() && definition.app.shutdown_delay_seconds.is_none() {
             warnings.push("it has routes but no shutdownDelaySeconds, so requests may fail when an instance stops; set more than the proxy takes to notice, such as 10".to_owned());

@@ -17,7 +17,7 @@ use regency_routing::{
 use serde::{Deserialize, Serialize};
 
 use crate::app::App;
-use crate::{Catalog, Definition, Service};
+use crate::{Catalog, Definition, Instance, PathId, Service, Version};
 
 /// What was decided about the names of an app when it was applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +63,13 @@ impl App {
             && service_ports(self).starts_with(&service_ports(other))
     }
 
+    /// Whether it asks for the same routes and VIPs as `other`, for the same owner.
+    pub(crate) fn has_names_of(&self, other: &Self) -> bool {
+        has_same_route_labels(&self.labels, &other.labels)
+            && self.name_owner() == other.name_owner()
+            && self.routing().has_same_vips(&other.routing())
+    }
+
     pub(crate) fn name_owner(&self) -> NameOwner {
         NameOwner {
             role: self.role.clone(),
@@ -90,18 +97,126 @@ impl Definition {
     }
 }
 
+impl Service {
+    /// The configurations that have instances, except that of the published version.
+    pub(super) fn other_configs(&self) -> impl Iterator<Item = Version> {
+        let published = self.published_version().map(|it| it.config);
+        let configs = self.instances.by_config.keys().copied();
+        configs.filter(move |it| Some(*it) != published)
+    }
+
+    /// Whether its instances give it the same publication as those of `other`.
+    #[must_use]
+    pub fn has_published_instances_of(&self, other: &Self) -> bool {
+        let reported = |it: &Self| it.reported_instance().map(Instance::config);
+        let has_same_configs = match reported(self) {
+            Some(_) => self
+                .instances
+                .by_config
+                .keys()
+                .eq(other.instances.by_config.keys()),
+            None => self.other_configs().eq(other.other_configs()),
+        };
+        has_same_configs
+            && reported(self) == reported(other)
+            && self.is_idle_since_restore() == other.is_idle_since_restore()
+    }
+
+    fn is_idle_since_restore(&self) -> bool {
+        self.version_under_review().is_some() && self.instances.is_empty()
+    }
+
+    /// The role and the author of its published names; `None` if it has none.
+    #[must_use]
+    pub fn publisher(&self) -> Option<(&str, Option<&str>)> {
+        let stored = self.published_version();
+        let author = stored.and_then(|it| it.author.as_deref());
+        let reported = self.reported_instance().map(|it| &it.task.role);
+        Some((reported.or(stored.map(|it| &it.app.role))?, author))
+    }
+
+    /// What the instances of a configuration ask for; `None` if they are of another owner's app with this id.
+    fn routing_of(&self, config: Version, owner: &NameOwner) -> Option<AppRouting> {
+        if let Some(stored) = self.versions().find(|it| it.config == config) {
+            return Some(stored.app.routing());
+        }
+        let instance = self.instances.values().find(|it| it.config() == config)?;
+        let is_own = self
+            .definition()
+            .is_some_and(|it| self.is_own_instance(it, instance));
+        (is_own || instance.name_owner() == *owner).then(|| instance.routing())
+    }
+}
+
 impl Catalog {
-    /// The names, VIPs and routes of an app that are published now. Each app that waits at a gate, such as a canary,
-    /// counts with its old version, also where other apps refer to its routes.
+    /// The apps that have a definition or orphans, with what is published of each.
+    pub fn publications(&self, has_acls: bool) -> impl Iterator<Item = (&Service, Publication)> {
+        let services = self.services.values().filter(|it| it.publisher().is_some());
+        services.map(move |it| (&**it, self.publication_in_force(it, has_acls)))
+    }
+
+    /// The claims of all apps as they are published: by old versions, by reported instances, or else by the newest.
+    pub(crate) fn names_in_force(&self) -> &NameRegistry {
+        self.names_in_force.get_or_init(|| {
+            let mut reported = NameRegistry::default();
+            for service in self
+                .services
+                .values()
+                .filter(|it| it.may_have_reported_labels())
+            {
+                service.claim_reported_names(&mut reported);
+            }
+            let is_idle = |id: &str| {
+                PathId::new(id).is_ok_and(|id| {
+                    self.service(&id)
+                        .is_some_and(Service::is_idle_since_restore)
+                })
+            };
+            self.names
+                .with_old_versions(&self.names_of_old_versions)
+                .with_reported(&reported, is_idle)
+        })
+    }
+
+    /// The names, VIPs and routes of an app that are published now, with the port and scheme of each of its configurations.
     #[must_use]
     pub fn publication_in_force(&self, service: &Service, has_acls: bool) -> Publication {
-        let Some(definition) = service.published_version() else {
-            return Publication::default();
-        };
-        let registry = self
-            .names_in_force
-            .get_or_init(|| self.names.with_old_versions(&self.names_behind_gates));
-        registry.publish(service.id.as_str(), definition.may_route_all(has_acls))
+        let registry = self.names_in_force();
+        let id = service.id.as_str();
+        let (mut publication, config, owner) =
+            match (service.reported_instance(), service.published_version()) {
+                (Some(instance), _) => {
+                    let publication = match service.stored_grant(instance) {
+                        Some(grant) => registry.publish(id, !has_acls || grant.may_route_all),
+                        None if has_acls => registry.publish_without_grant(id),
+                        None => registry.publish(id, true),
+                    };
+                    (publication, instance.config(), instance.name_owner())
+                }
+                (None, Some(it)) => (
+                    registry.publish(id, it.may_route_all(has_acls)),
+                    it.config,
+                    it.app.name_owner(),
+                ),
+                (None, None) => return Publication::default(),
+            };
+        if !publication.routes.is_empty() {
+            for other in service
+                .instances
+                .by_config
+                .keys()
+                .filter(|it| **it != config)
+            {
+                let routing = service.routing_of(*other, &owner);
+                registry.add_configuration(
+                    &mut publication,
+                    id,
+                    &other.to_string(),
+                    routing.as_ref(),
+                );
+            }
+        }
+        publication
     }
 
     /// The names, VIPs and routes that a version of an app has once all other apps have passed their gates. A version

@@ -9,30 +9,6 @@ use crate::rollout::Phase;
 use crate::{Catalog, Definition, Rights, Service};
 
 impl Catalog {
-    /// The warning of an upgrade that loses a published host or VIP. It names the first, and counts the others.
-    pub(super) fn lost_address_warning(
-        &self,
-        newest: &Definition,
-        publication: &Publication,
-        rights: &dyn Rights,
-    ) -> Option<String> {
-        let service = self.service(&newest.app.id)?;
-        let old = version_published_before_upgrade(service).filter(|it| is_visible(it, rights))?;
-        let earlier = match service.definition_behind_gate() {
-            Some(_) => self.publication_in_force(service, rights.has_acls()),
-            None => self.publication(old, rights.has_acls()),
-        };
-        let lost = publication.lost_addresses(&earlier);
-        let (first, others) = lost.split_first()?;
-        let rest = match others.len() {
-            0 => String::new(),
-            n_others => format!(", nor {n_others} other host(s) or VIP(s)"),
-        };
-        Some(format!(
-            "it no longer has {first}{rest}, which cuts off those clients unless another route serves them"
-        ))
-    }
-
     /// The warnings of a new version that changes routes or corrects an upstream, but waits at a gate.
     pub(super) fn postponed_change_warnings(
         &self,
@@ -81,7 +57,9 @@ impl Catalog {
 
     /// The first name or route that is left out of the old version, while that is in force.
     pub(super) fn old_route_fault(&self, service: &Service, rights: &dyn Rights) -> Option<String> {
-        visible_version_behind_gate(service, rights)?;
+        service
+            .published_old_version()
+            .filter(|it| is_visible(it, rights))?;
         let publication = self.publication_in_force(service, rights.has_acls());
         publication.problems.into_iter().next()
     }
@@ -95,7 +73,7 @@ impl Catalog {
         has_acls: bool,
     ) -> Vec<String> {
         let future = &publication.problems;
-        if service.definition_behind_gate().is_some() || self.names_behind_gates.is_empty() {
+        if service.published_old_version().is_some() || self.names_of_old_versions.is_empty() {
             return future.clone();
         }
         let present = self.publication_in_force(service, has_acls).problems;
@@ -114,22 +92,6 @@ impl Catalog {
     }
 }
 
-/// The version whose routes the present upgrade replaces, or has just replaced; `None` without an upgrade.
-fn version_published_before_upgrade(service: &Service) -> Option<&Definition> {
-    if let Some(old) = service.definition_behind_gate() {
-        return Some(old);
-    }
-    let before = service.version(service.change.as_ref()?.before?)?;
-    let newest = service.definition()?;
-    if before.config != newest.config {
-        return Some(before);
-    }
-    // The app was only scaled, perhaps during an upgrade.
-    let stable = service.version(service.rollout.stable?.version)?;
-    (stable.config != newest.config && service.has_serving_instance_of(stable.config))
-        .then_some(stable)
-}
-
 fn visible_version_behind_gate<'a>(
     service: &'a Service,
     rights: &dyn Rights,
@@ -139,6 +101,6 @@ fn visible_version_behind_gate<'a>(
 }
 
 /// An old version may have another user than the newest, whose apps the reader may not see.
-fn is_visible(old: &Definition, rights: &dyn Rights) -> bool {
+pub(super) fn is_visible(old: &Definition, rights: &dyn Rights) -> bool {
     rights.may_view(Some(&old.app.run_as()))
 }

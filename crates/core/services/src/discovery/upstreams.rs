@@ -6,7 +6,7 @@
 //!
 //! * To allocate and free stable ports, they look up the role of a target and the upstreams that are still in use.
 //! * To warn users, they describe each *fault*: a reason why an upstream leads nowhere.
-//! * To keep routing a virtual IP to old instances while an upgrade renames a port, they look up the port's former
+//! * To keep routing a virtual IP to old instances while an upgrade renames a port, they look up the port's other
 //!   names.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +46,13 @@ impl Catalog {
     #[must_use]
     pub fn role_of(&self, app: &str) -> Option<String> {
         Some(self.target(app)?.role.clone())
+    }
+
+    /// The role of the instances that run without a definition under this id.
+    #[must_use]
+    pub fn role_of_orphans(&self, app: &str) -> Option<String> {
+        let orphan = self.service(&PathId::new(app).ok()?)?.orphans().next()?;
+        Some(orphan.task.role.clone())
     }
 
     fn target(&self, app: &str) -> Option<&App> {
@@ -102,6 +109,30 @@ impl Catalog {
         faults
     }
 
+    /// The faults of an app's upstreams, with hidden targets as missing ones. So a plan does not tell which apps exist.
+    pub(super) fn upstream_warnings(
+        &self,
+        definition: &Definition,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
+        let mut warnings = self.app_upstream_faults(definition, rights);
+        for (name, upstream) in &definition.upstreams {
+            let is_hidden = self
+                .target(&upstream.app)
+                .is_some_and(|it| !rights.may_view(Some(&it.run_as())));
+            let warning = fault_sentence(name, upstream, missing_app(rights));
+            if is_hidden && !warnings.contains(&warning) {
+                warnings.push(warning);
+            }
+        }
+        warnings
+    }
+
+    /// Whether the stable port of an upstream leads only to instances of this role.
+    pub(super) fn is_tied_to(&self, upstream: &BoundUpstream, role: &str) -> bool {
+        PortRecord::read(&self.newest_state, upstream.port).is_some_and(|it| it.role == role)
+    }
+
     fn caller(&self, definition: &Definition) -> UpstreamCaller {
         let id = &definition.app.id;
         let is_serving = |service: &Service| service.has_serving_instance_of(definition.config);
@@ -126,9 +157,17 @@ impl Catalog {
     ) -> Vec<String> {
         let faults = upstreams.iter().filter_map(|(name, upstream)| {
             let fault = self.upstream_fault(upstream, caller, rights)?;
-            Some(format!(
-                "the upstream {name} is {}:{}, but {fault}",
-                upstream.app, upstream.port_name
+            let is_visible = self
+                .target(&upstream.app)
+                .is_some_and(|it| rights.may_view(Some(&it.run_as())));
+            Some(fault_sentence(
+                name,
+                upstream,
+                if is_visible {
+                    &fault
+                } else {
+                    missing_app(rights)
+                },
             ))
         });
         faults.collect()
@@ -144,10 +183,10 @@ impl Catalog {
             .ok()
             .and_then(|id| self.service(&id));
         let Some((service, newest)) = service.and_then(|it| Some((it, it.definition()?))) else {
-            return Some("that app does not exist".to_owned());
+            return Some(missing_app(rights).to_owned());
         };
         let target = &newest.app;
-        if let Some(fault) = port_fault(service, target, &upstream.port_name, caller, rights) {
+        if let Some(fault) = port_fault(service, target, &upstream.port_name, caller) {
             return Some(fault);
         }
         let rebinding = caller.rebinding();
@@ -163,11 +202,24 @@ impl Catalog {
         // The role is undecided if the port was given out before its target existed.
         let has_other_role = record.role != target.role && record.role != UNDECIDED_ROLE;
         has_other_role.then(|| {
-            let is_postponed = service.published_version().is_some_and(|it| it.app.role == record.role)
-                && rights.may_view(Some(&target.run_as()));
+            let is_postponed = service.version_in_force().is_some_and(|it| it.app.role == record.role);
             let subject = if is_postponed { "the new version of that app" } else { "that app" };
             format!("{subject} has another role than when the upstream got its port; if it is the right one, {rebinding}")
         })
+    }
+}
+
+fn fault_sentence(name: &str, upstream: &BoundUpstream, fault: &str) -> String {
+    format!(
+        "the upstream {name} is {}:{}, but {fault}",
+        upstream.app, upstream.port_name
+    )
+}
+
+fn missing_app(rights: &dyn Rights) -> &'static str {
+    match rights.has_acls() {
+        true => "that app does not exist, or you may not see it",
+        false => "that app does not exist",
     }
 }
 
@@ -177,7 +229,6 @@ fn port_fault(
     newest: &App,
     name: &str,
     caller: UpstreamCaller,
-    rights: &dyn Rights,
 ) -> Option<String> {
     let names: Vec<String> = newest.tcp_ports().into_keys().collect();
     let is_in_newest = names.iter().any(|it| it == name);
@@ -192,10 +243,6 @@ fn port_fault(
     };
     if is_sound {
         return None;
-    }
-    // Only a user who may view the target learns of its ports and its upgrade.
-    if !rights.may_view(Some(&newest.run_as())) {
-        return Some("that app has no such TCP port".to_owned());
     }
     if is_in_newest {
         return Some(format!(
@@ -223,16 +270,21 @@ impl Service {
             .any(|version| version.app.tcp_ports().contains_key(name))
     }
 
-    /// The earlier names of the port `name`. Renames are not recorded, so they are inferred: a port of an older version
-    /// was renamed to `name` if it has the same labels, and the newest version has no port with the old name.
+    /// The names that the published port `name` has in other versions. Renames are not recorded, so they are inferred: a
+    /// port is the same if it has the same labels, and the published version has no port of its name.
     #[must_use]
-    pub fn former_port_names(&self, name: &str) -> BTreeSet<String> {
-        let mut versions = self.versions().map(|it| it.app.tcp_ports());
-        let newest = versions.next().unwrap_or_default();
-        let renamed = versions.flatten().filter(|(former, labels)| {
-            !newest.contains_key(former) && newest.get(name) == Some(labels)
-        });
-        renamed.map(|(former, _)| former).collect()
+    pub fn other_port_names(&self, name: &str) -> BTreeSet<String> {
+        let published = self
+            .published_version()
+            .map(|it| it.app.tcp_ports())
+            .unwrap_or_default();
+        let renamed =
+            self.versions()
+                .flat_map(|it| it.app.tcp_ports())
+                .filter(|(other, labels)| {
+                    !published.contains_key(other) && published.get(name) == Some(labels)
+                });
+        renamed.map(|(other, _)| other).collect()
     }
 }
 

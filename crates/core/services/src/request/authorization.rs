@@ -75,7 +75,7 @@ impl Draft<'_> {
         };
         self.authorize_replacing(service, newest)?;
         // While an upgrade is paused, as at its canary, a change also concerns the instances of the old version.
-        if let Some(serving) = service.published_version()
+        if let Some(serving) = service.version_in_force()
             && serving.version != newest.version
         {
             self.authorize_replacing(service, serving)?;

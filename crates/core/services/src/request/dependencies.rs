@@ -45,7 +45,7 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<AppChange>, Error> {
             // canary.
             before: catalog
                 .service(id)
-                .and_then(|it| it.published_version())
+                .and_then(|it| it.version_in_force())
                 .map(|it| it.version),
             step: 0,
             successor: None,

@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Draft;
-use crate::Version;
 use crate::app::App;
 use crate::discovery::NameGrant;
+use crate::{PathId, Version};
 
 impl Draft<'_> {
     /// Claims the names of an app, and returns the grant for its new version, whose configuration is `config`. Returns
@@ -66,6 +66,42 @@ impl Draft<'_> {
         })
     }
 
+    /// Decides again for the apps that did not get all their names, now that the whole request is known. An app later in
+    /// the request may have given a name up, or changed its owner in the same way.
+    pub(super) fn regrant_names(&mut self) {
+        let has_withheld_names = |id: &PathId| {
+            let grant = self.apps.get(id).and_then(|it| it.as_ref()?.names.as_ref());
+            grant.is_some_and(|it| !it.withheld.is_empty())
+        };
+        let ids: Vec<_> = self
+            .apps_with_new_claims
+            .iter()
+            .filter(|it| has_withheld_names(it))
+            .cloned()
+            .collect();
+        if ids.is_empty() {
+            return;
+        }
+        for id in self
+            .apps_with_new_claims
+            .iter()
+            .chain(self.apps.iter().filter(|it| it.1.is_none()).map(|it| it.0))
+        {
+            self.reserved_names.remove(id.as_str());
+        }
+        for id in ids {
+            let app = self.apps[&id].as_ref().map(|it| it.app.clone());
+            let withheld = app.and_then(|it| self.claim_names_for_grant(&it));
+            if let Some(grant) = self
+                .apps
+                .get_mut(&id)
+                .and_then(|it| it.as_mut()?.names.as_mut())
+            {
+                grant.withheld = withheld.unwrap_or_default();
+            }
+        }
+    }
+
     /// Enters the app's names into the draft. If the app needs a grant, returns the withheld names, which may be none.
     ///
     /// An app needs a grant if it has routes, if one of its names is withheld, or if its route rights could make a
@@ -76,14 +112,13 @@ impl Draft<'_> {
         let mut withheld = self
             .names
             .entries_to_withhold(id, &app.name_owner(), &routing);
-        // Also withhold the names of other apps' old versions, which still serve while their deployment waits at a
-        // gate, such as a canary.
         withheld.extend(self.names.entries_reserved_in(
-            &self.catalog.names_behind_gates,
+            &self.reserved_names,
             id,
             &app.name_owner(),
             &routing,
         ));
+        self.apps_with_new_claims.insert(app.id.clone());
         self.names
             .insert(id, app.name_owner(), Arc::clone(&routing), withheld.clone());
         // `publish` changes nothing: it computes what would be published of the app, and lists the problems. If there

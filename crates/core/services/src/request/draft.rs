@@ -68,6 +68,10 @@ pub(super) struct Draft<'a> {
     // Running totals, by which conflicts and exceeded limits are detected.
     /// The host names and routes that apps have claimed, with those of this request.
     pub(super) names: NameRegistry,
+    /// The names that old versions and orphans still serve.
+    pub(super) reserved_names: NameRegistry,
+    /// The apps whose names this request has claimed anew.
+    pub(super) apps_with_new_claims: BTreeSet<PathId>,
     /// The service ports in use, with those of this request.
     pub(super) service_ports: ServicePorts,
     /// The memory that the regular expressions of its constraints have taken.
@@ -113,6 +117,12 @@ impl<'a> Draft<'a> {
             apps_with_given_dependencies: BTreeSet::new(),
             rollout_writes: Vec::new(),
             names: catalog.names.clone(),
+            // Only a restored cluster has orphans with names.
+            reserved_names: match catalog.state.ancestors().next() {
+                Some(_) => catalog.names_in_force().clone(),
+                None => catalog.names_of_old_versions.clone(),
+            },
+            apps_with_new_claims: BTreeSet::new(),
             shared_groups: BTreeSet::new(),
             auto_rollback_reason: None,
             is_authorized: Cell::new(false),

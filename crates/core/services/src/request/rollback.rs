@@ -101,7 +101,7 @@ impl<'a> Draft<'a> {
         };
         let target = service.version(release.version);
         let target = target.ok_or_else(|| Error::unknown("Version", release.version))?;
-        let in_force = service.published_version();
+        let in_force = service.version_in_force();
         // The version behind a gate runs already.
         let is_in_force =
             service.rollout.is_gated() && in_force.is_some_and(|it| it.config == target.config);

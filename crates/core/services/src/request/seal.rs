@@ -26,6 +26,7 @@ impl Draft<'_> {
         self.check_paths()?;
         self.roll_back_or_halt_dependents()?;
         self.make_dependents_wait()?;
+        self.regrant_names();
         // Sort the changes into steps, so that each app starts in a later step than its dependencies.
         self.deployment.changes = dependencies::changes(&self)?;
         self.deployment.apps_await_only_own_dependencies = self.deployment.n_steps() > 1

@@ -15,7 +15,7 @@ use regency_state::DocumentWrite;
 
 use super::Contradiction;
 use crate::document::DocumentKey;
-use crate::{Catalog, Definition, Error, PathId, Service};
+use crate::{Catalog, Definition, Error, PathId, Service, Version};
 
 /// The apps that are held because the agents contradict the backup. Holds for conflicting orphans are not included.
 #[must_use]
@@ -72,6 +72,12 @@ impl Service {
             let awaits_running_instance = !review.agent_boot_ids.is_empty();
             awaits_running_instance || review.contradiction.is_some() || review.is_superseded(self)
         })
+    }
+
+    /// The app's newest version in the backup, until a user has defined the app again or released it.
+    pub(crate) fn version_under_review(&self) -> Option<Version> {
+        let review = self.review.as_ref().filter(|it| !it.is_superseded(self))?;
+        Some(review.version)
     }
 
     /// Whether the configuration of a version is that of a restored backup, or was running when it was restored.

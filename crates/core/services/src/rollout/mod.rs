@@ -56,6 +56,8 @@ struct Candidate {
     migration: Option<Migration>,
     canary: Option<Canary>,
     fallback: Option<Fallback>,
+    /// The version whose routes are published, if that is not [`Service::version_in_force`].
+    published: Option<Version>,
     /// The length of the pauses that have ended. Deadlines do not count it.
     paused_ms: u64,
     /// The time of a later version with the same configuration. Deadlines begin again then.
@@ -201,9 +203,14 @@ impl Rollout {
     /// The versions that must not be pruned.
     pub(crate) fn needed_versions(&self) -> impl Iterator<Item = Version> {
         let stable = self.stable.map(|it| it.version);
-        [stable, self.previous, self.fallback().map(|it| it.version)]
-            .into_iter()
-            .flatten()
+        [
+            stable,
+            self.previous,
+            self.fallback().map(|it| it.version),
+            self.published(),
+        ]
+        .into_iter()
+        .flatten()
     }
 
     /// The time that the candidate has spent in pauses: behind a gate, in a running migration, or at a serving canary.
@@ -227,6 +234,10 @@ impl Rollout {
 
     fn fallback(&self) -> Option<Fallback> {
         self.candidate.as_ref()?.fallback
+    }
+
+    fn published(&self) -> Option<Version> {
+        self.candidate.as_ref()?.published
     }
 
     /// Scaling sets the count of the stable version too.
@@ -283,10 +294,23 @@ impl Service {
             .filter(|_| self.rollout.is_at_gate())
     }
 
-    /// The version whose names and routes are in force.
+    /// The version of which instances are launched: the old one while the candidate is at a gate.
+    pub(crate) fn version_in_force(&self) -> Option<&Arc<Definition>> {
+        self.definition_behind_gate().or_else(|| self.definition())
+    }
+
+    /// The stored version whose names and routes are published.
     #[must_use]
     pub fn published_version(&self) -> Option<&Arc<Definition>> {
-        self.definition_behind_gate().or_else(|| self.definition())
+        self.published_old_version().or_else(|| self.definition())
+    }
+
+    /// The published version, while that has another configuration than the newest.
+    pub(crate) fn published_old_version(&self) -> Option<&Arc<Definition>> {
+        let newest = self.definition()?;
+        let recorded = self.rollout.published().and_then(|it| self.version(it));
+        let published = recorded.or_else(|| self.definition_behind_gate());
+        published.filter(|it| it.config != newest.config)
     }
 
     /// Whether its rollout can change only by a request. A candidate without instances proves nothing, so it stays one.

@@ -35,6 +35,8 @@ pub(crate) struct Record {
     canary_needs_order: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     fallback: Option<Fallback>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    published: Option<Version>,
     #[serde(skip_serializing_if = "is_zero")]
     paused_ms: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -96,6 +98,7 @@ impl Rollout {
             }),
             canary_needs_order: candidate.canary.is_some_and(|it| it.needs_order),
             fallback: candidate.fallback,
+            published: candidate.published,
             paused_ms: candidate.paused_ms,
             continued_at: candidate.continued_at,
         }
@@ -186,6 +189,7 @@ impl Definition {
                 needs_order: record.canary_needs_order,
             }),
             fallback: record.fallback,
+            published: record.published,
             paused_ms: record.paused_ms,
             continued_at: record.continued_at,
         }

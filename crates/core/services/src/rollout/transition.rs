@@ -1,6 +1,9 @@
 //! The transitions of a rollout. Requests, the engine and the runs of `beforeDeploy` all go through [`next`].
 
+use std::sync::Arc;
+
 use regency_types::{AgentId, ClusterTime, DurationMs};
+use regency_workload::restore::awaits_agents;
 
 use super::{Canary, Candidate, Fallback, Migration, Release, Rollout, Wait};
 use crate::app::App;
@@ -72,6 +75,7 @@ pub(crate) fn next(
         }
         candidate.fallback = candidate.fallback.filter(|it| step.needs(it, &newest.app));
     }
+    candidate.published = step.published(&candidate, &newest.app, newest.version, newest.config);
     let mut after = Rollout {
         candidate: Some(candidate),
         is_derived: false,
@@ -129,7 +133,48 @@ impl Transition<'_> {
         {
             candidate.migration = Some(Migration::Due { since: self.now });
         }
+        candidate.published = self.published(candidate, new.app, new.version, new.config);
         rollout
+    }
+
+    /// The published routes stay until the last gate is passed and an instance of the candidate takes traffic, or no other
+    /// does. Then they change for good: a path must not lose its new password because that instance crashes.
+    fn published(
+        &self,
+        candidate: &Candidate,
+        app: &App,
+        version: Version,
+        config: Version,
+    ) -> Option<Version> {
+        let service = self.service;
+        let behind_gate = candidate.fallback.filter(|_| candidate.has_gates());
+        let behind_gate = behind_gate.and_then(|it| service.version(it.version));
+        let stays = |old: &&Arc<Definition>| {
+            if old.config == config || service.has_outrun(old, config) {
+                return false;
+            }
+            if behind_gate.is_some() {
+                return true;
+            }
+            // Until the agents of a restored cluster have reported, it is not known what serves.
+            let is_awaited = || {
+                !awaits_agents(&self.catalog.state)
+                    && service.traffic_by_config(config) == [false, true]
+            };
+            if candidate.has_gates() {
+                return is_awaited();
+            }
+            !app.has_names_of(&old.app)
+                && is_awaited()
+                && !self
+                    .catalog
+                    .names
+                    .spans_apps(app.id.as_str(), [&old.app.routing(), &app.routing()])
+        };
+        let old = service.published_version().filter(stays);
+        let (published, published_config) =
+            old.map_or((version, config), |it| (it.version, it.config));
+        (published_config != behind_gate.map_or(config, |it| it.config)).then_some(published)
     }
 
     /// A change that restarts nothing leaves the candidate where it is.
@@ -299,7 +344,7 @@ impl Transition<'_> {
         };
         // The version of a backup may be older than the app's data, unless it still serves.
         let old = service.version(fallback.version)?;
-        let is_in_doubt = regency_workload::restore::awaits_agents(state)
+        let is_in_doubt = awaits_agents(state)
             || (service.is_under_restore_review() && !service.is_served_by(old));
         (new.instances > 0 && fallback.instances > 0 && !is_in_doubt).then_some(fallback)
     }

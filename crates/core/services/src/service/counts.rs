@@ -74,6 +74,8 @@ pub(crate) struct InstanceMap {
     /// Its `up_to_date` stays 0. `Service::counts` looks that up in `serving_by_config`.
     pub(super) counts: Counts,
     pub(super) serving_by_config: BTreeMap<Version, usize>,
+    /// The number of all instances of each configuration.
+    pub(crate) by_config: BTreeMap<Version, usize>,
 }
 
 impl InstanceMap {
@@ -92,13 +94,11 @@ impl InstanceMap {
 
     fn adjust(&mut self, instance: &Instance, delta: isize) {
         self.counts.adjust(instance, delta);
-        if instance.is_serving() {
-            let count = self
-                .serving_by_config
-                .entry(instance.labels.config)
-                .or_default();
+        let serving = instance.is_serving().then_some(&mut self.serving_by_config);
+        for counts in serving.into_iter().chain([&mut self.by_config]) {
+            let count = counts.entry(instance.labels.config).or_default();
             *count = count.strict_add_signed(delta);
-            self.serving_by_config.retain(|_, count| *count > 0);
+            counts.retain(|_, count| *count > 0);
         }
     }
 }

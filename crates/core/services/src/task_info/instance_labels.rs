@@ -9,6 +9,10 @@ use crate::{PathId, Version};
 /// The prefix of the names of these labels.
 pub(crate) const LABEL_PREFIX: &str = "regency.service.";
 
+/// The label with the names that were withheld from the app, as JSON. A restored cluster withholds them from orphans.
+pub(crate) const WITHHELD_LABEL: &str = "withheld";
+const WITHHELD_BYTES_MAX: usize = 8192;
+
 /// How long an instance without checks runs before it serves, unless its labels name a time.
 const WARM_UP_SECONDS: u16 = 5;
 /// The longer wait of such an instance in an upgrade, where good instances are stopped for it. It is the default of
@@ -53,6 +57,14 @@ impl InstanceLabels {
             .readiness_checks
             .iter()
             .flat_map(|check| &check.http_status_codes_for_ready);
+        let withheld = definition
+            .names
+            .as_ref()
+            .map(|it| &it.withheld)
+            .filter(|it| !it.is_empty());
+        let withheld = withheld
+            .map(|it| serde_json::json!(it).to_string())
+            .filter(|it| it.len() <= WITHHELD_BYTES_MAX);
         let labels = [
             (
                 "uptime",
@@ -65,6 +77,7 @@ impl InstanceLabels {
             ("service_ports", comma_separated(app.service_ports().iter())),
             ("ports", comma_separated(launch.host_ports.iter().flatten())),
             ("ready", comma_separated(ready_codes)),
+            (WITHHELD_LABEL, withheld.unwrap_or_default()),
         ];
         let non_empty = labels.into_iter().filter(|(_, value)| !value.is_empty());
         non_empty.map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value))

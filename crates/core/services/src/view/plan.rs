@@ -63,6 +63,7 @@ pub fn changes(
         let mut plan = ChangePlan {
             starts: rollout.n_starts(),
             stops: rollout.stopped.len(),
+            refusal: after.refusal(before, deployment, &service.id, rights),
             volumes: super::volume::changes(service, &wiped, rights),
             ..definition_change([before, after], service, rights, &mut field_budget)
         };
@@ -130,7 +131,9 @@ fn definition_change(
         version: Some(before.version_number(&service.id)),
         fields,
         gates: service.gates_ahead(),
-        warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
+        warnings: new
+            .map(|it| after.warnings_since(before, it, rights))
+            .unwrap_or_default(),
         ..ChangePlan::default()
     }
 }

@@ -45,7 +45,7 @@ fn starts_until_serving(service: &Service) -> bool {
 /// An unhealthy instance does not count: its JSON already shows the failed health check.
 fn awaits_traffic(service: &Service, instance: &Instance) -> bool {
     instance.state() == TaskState::Running
-        && !service.takes_traffic(instance)
+        && (!instance.passes_checks() || service.awaits_warm_up(instance))
         && instance.healthy != Some(false)
 }
 
@@ -180,7 +180,7 @@ pub fn endpoints(service: &Service, definition: &Definition) -> String {
     let ports = definition.app.ports();
     let ports_on_host = ports.iter().filter(|port| port.host.is_some());
     let lines = ports_on_host.enumerate().map(|(index, port)| {
-        let serving = service.instances().filter(|it| service.takes_traffic(it));
+        let serving = service.instances_in_traffic();
         let backends = serving.filter_map(|instance| {
             let host_port = instance.ports().get(index)?;
             Some(format!("\t{}:{host_port}", instance.hostname()))

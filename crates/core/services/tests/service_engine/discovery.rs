@@ -9,7 +9,7 @@ use super::rollouts::{published_routes, step_before_deploy};
 use super::volumes::problem_kinds;
 use super::*;
 
-fn with_discovery() -> Fixture {
+pub(super) fn with_discovery() -> Fixture {
     let mut cluster = Fixture::new(&["10.0.0.1"]);
     report_discovery(&mut cluster, &[]);
     cluster
@@ -27,7 +27,7 @@ fn report_discovery(cluster: &mut Fixture, unbound_ports: &[u16]) {
     }));
 }
 
-fn published(cluster: &mut Fixture) -> EndpointList {
+pub(super) fn published(cluster: &mut Fixture) -> EndpointList {
     cluster.settle();
     let writes = port_writes(
         &cluster.catalog,
@@ -346,39 +346,6 @@ fn a_long_delay_causes_no_rollback_and_holds_up_no_replacement() {
 }
 
 #[test]
-fn an_upgrade_that_moves_or_names_a_port_in_use_is_warned_of() {
-    let mut cluster = with_discovery();
-    let routed = |vhost: &str, ports: Value| {
-        app(
-            json!({"labels": {"HAPROXY_GROUP": "external", vhost: "db"}, "portDefinitions": ports, "shutdownDelaySeconds": 1}),
-        )
-    };
-    cluster.put("db", routed("HAPROXY_0_VHOST", json!([{}])));
-    cluster.put("web", app(json!({"upstreams": {"DB": "/db:0"}})));
-    cluster.settle();
-    cluster.put("db", routed("HAPROXY_0_VHOST", json!([{}, {}])));
-    assert_eq!(warnings(&cluster, "db"), "");
-    cluster.put("db", routed("HAPROXY_1_VHOST", json!([{}, {}])));
-    assert!(warnings(&cluster, "db").contains("from the unnamed port 0 to port 1"));
-    cluster.put("db", routed("HAPROXY_0_VHOST", json!([{"name": "pg"}])));
-    assert!(warnings(&cluster, "db").ends_with("the upstream /db:0"));
-}
-
-#[test]
-fn an_upgrade_that_changes_the_scheme_or_the_role_of_a_port_is_warned_of() {
-    let mut cluster = with_discovery();
-    let labels = |scheme| json!({"traefik.http.services.a.loadbalancer.server.scheme": scheme});
-    cluster.put("web", app(json!({"labels": labels("http"), "portDefinitions": [{"labels": {"VIP_0": "/web:80"}}]})));
-    cluster.settle();
-    cluster.put("web", json!({"labels": labels("https"), "role": "shop"}));
-    let text = warnings(&cluster, "web");
-    assert!(
-        text.contains("changes its scheme") && text.contains("its role changes"),
-        "{text}"
-    );
-}
-
-#[test]
 fn a_lower_delay_also_holds_for_an_instance_that_is_withdrawn_already() {
     let mut cluster = with_discovery();
     cluster.put("web", app(json!({"shutdownDelaySeconds": 3000})));
@@ -511,20 +478,6 @@ fn a_route_that_an_upgrade_loses_is_warned_of_before_the_promotion() {
 }
 
 #[test]
-fn a_suspended_app_without_a_gate_is_warned_of_a_lost_host_until_it_is_deployed() {
-    let mut cluster = with_discovery();
-    cluster.put("web", app(rule("Host(`old`)")));
-    cluster.put("web", json!({"instances": 0}));
-    cluster.settle();
-    let mut moved = rule("Host(`new`)");
-    moved["instances"] = 1.into();
-    cluster.put("web", moved);
-    assert!(warnings(&cluster, "web").contains("no longer has"));
-    cluster.settle();
-    assert!(!warnings(&cluster, "web").contains("no longer has"));
-}
-
-#[test]
 fn a_fault_in_force_is_named_beside_that_of_the_new_version() {
     let mut cluster = with_discovery();
     cluster.put("web", with_canary(rule("Host(a")));
@@ -639,15 +592,15 @@ fn a_route_uses_the_middleware_of_the_version_that_is_in_force() {
 }
 
 #[test]
-fn an_old_version_that_returns_to_force_takes_no_host_from_its_new_owner() {
+fn an_old_version_gives_way_if_one_request_hands_its_host_to_another_owner() {
     let mut cluster = with_discovery();
     cluster.put("web", app(rule("Host(`shop`)")));
     cluster.settle();
-    cluster.put("web", json!({"labels": {}, "cpus": 64}));
-    let mut rival = rule("Host(`shop`)");
+    let mut rival = app(rule("Host(`shop`)"));
+    rival["id"] = "rival".into();
     rival["role"] = "bank".into();
-    cluster.put("rival", app(rival));
-    cluster.put("web", json!({"beforeDeploy": {"cmd": "migrate"}}));
+    let web = app(json!({"id": "web", "beforeDeploy": {"cmd": "migrate"}}));
+    apply_together(&mut cluster, [rival, web]);
     assert!(published_routes(&cluster, "rival").contains("Host(`shop`)"));
     assert!(!published_routes(&cluster, "web").contains("Host(`shop`)"));
     assert!(problem_messages(&cluster).contains("app /web: in its old version"));

@@ -15,8 +15,10 @@ mod placement;
 mod requests;
 mod restores;
 mod rollouts;
+mod routes;
 mod store;
 mod takeovers;
+mod traffic;
 mod volumes;
 
 use prost::Message as _;

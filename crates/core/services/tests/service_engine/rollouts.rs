@@ -256,7 +256,9 @@ fn a_missing_dependency_and_a_count_that_means_every_agent_are_warned_of() {
     let mut cluster = Fixture::new(&["a"]);
     let fields = json!({"dependencies": ["/db"], "instances": 1000, "constraints": [["hostname", "UNIQUE"]]});
     let deployment = cluster.put("web", app(fields));
-    let warnings = cluster.catalog.request_warnings(&deployment, &Unrestricted);
+    let warnings = cluster
+        .catalog
+        .request_warnings(&cluster.catalog, &deployment, &Unrestricted);
     assert!(
         warnings[0].contains("depends on /db") && warnings[1].contains("everyAgent: true"),
         "{warnings:?}"

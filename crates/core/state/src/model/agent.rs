@@ -133,6 +133,15 @@ pub struct Agent {
 }
 
 impl Agent {
+    /// The time since which it is suspected or unreachable.
+    #[must_use]
+    pub fn out_of_contact_since(&self) -> Option<ClusterTime> {
+        match self.phase {
+            AgentPhase::Unreachable { since, .. } => self.suspect_since.or(Some(since)),
+            _ => self.suspect_since,
+        }
+    }
+
     /// The progress of its drain or evacuation, for display.
     #[must_use]
     pub fn drain_progress(&self) -> Option<DrainProgress> {

@@ -13,7 +13,7 @@ use super::QueryFlags;
 use super::clusters::with_cluster_flag;
 use super::execute::print;
 
-/// Prints a plan. It is an error if a part of it does not fit.
+/// Prints a plan. It is an error if a part of it does not fit, or would be refused.
 pub(super) fn show(common: &QueryFlags, plans: &[ChangePlan]) -> anyhow::Result<()> {
     print(if common.json {
         json!({"plan": plans}).to_string()
@@ -31,6 +31,12 @@ pub(super) fn text(plans: &[ChangePlan]) -> String {
 }
 
 pub(super) fn check_fit(plans: &[ChangePlan]) -> anyhow::Result<()> {
+    let n_refused = plans.iter().filter(|it| it.refusal.is_some()).count();
+    ensure!(
+        n_refused == 0,
+        "{n_refused} of {} definition(s) would cut off traffic, which apply refuses without --force",
+        plans.len()
+    );
     let n_blocked = plans.iter().filter(|it| it.obstacle.is_some()).count();
     ensure!(
         n_blocked == 0,
@@ -46,12 +52,18 @@ fn describe(plan: &ChangePlan) -> String {
     let warnings = plan
         .warnings
         .iter()
+        .filter(|it| plan.refusal.as_ref() != Some(it))
         .map(|it| format!("warning: {}", printable(&with_cluster_flag(it))));
+    let refusal = plan
+        .refusal
+        .iter()
+        .map(|it| format!("REFUSED: {}", printable(it)));
     // Gates are what the deployment would wait for: a `beforeDeploy` job, or the pause at a canary.
     let gates = plan.gates.iter().map(|it| with_cluster_flag(printable(it)));
     let remarks: String = gates
         .chain(volume_effects(plan))
         .chain(warnings)
+        .chain(refusal)
         .map(|it| format!("\n  {it}"))
         .collect();
     format!(

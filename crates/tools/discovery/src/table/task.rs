@@ -29,6 +29,7 @@ pub(crate) struct Task {
 #[derive(Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct TaskSpec {
     pub(crate) app: Option<String>,
+    pub(crate) config: Option<String>,
     pub(crate) name: String,
     pub(crate) has_discovery_info: bool,
     pub(crate) role: String,
@@ -66,6 +67,7 @@ impl Task {
         let first = &endpoints[0];
         let spec = TaskSpec {
             app: first.app.clone(),
+            config: first.config.clone(),
             name: first.name.clone(),
             has_discovery_info: first.has_discovery_info,
             role: first.role.clone(),
@@ -97,6 +99,7 @@ impl Task {
     pub(crate) fn published_endpoints(&self) -> impl Iterator<Item = Endpoint> {
         self.endpoints.iter().map(|endpoint| Endpoint {
             app: self.spec.app.clone(),
+            config: self.spec.config.clone(),
             port_name: endpoint.spec.name.clone(),
             port_index: endpoint.spec.index,
             address: endpoint.address,

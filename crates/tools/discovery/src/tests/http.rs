@@ -53,6 +53,7 @@ async fn the_document_for_traefik_follows_changes() {
         name: "db".into(),
         settings: json!({"loadBalancer": {}}),
         backend: Some(RouteBackend {
+            configs: Default::default(),
             port_name: "pg".into(),
             port_index: 0,
             scheme: Some("http".into()),

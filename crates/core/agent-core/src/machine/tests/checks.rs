@@ -174,6 +174,20 @@ fn each_reason_is_reported_once_in_the_grace_period_and_is_no_verdict() {
 }
 
 #[test]
+fn a_failure_after_a_success_is_marked_until_the_limit() {
+    let mut bench = Fixture::attached();
+    let id = bench.running_as("c", checked);
+    bench.health(&id, true);
+    for _ in 0..2 {
+        bench.input(Input::HealthCheckFailed(id.clone(), "404".to_owned()));
+    }
+    let updates = bench.core.durable().tasks[&id].updates.iter();
+    let failures = updates.filter(|it| it.healthy == Some(false));
+    let messages: Vec<_> = failures.map(|it| it.message.as_deref()).collect();
+    assert_eq!(messages, [Some("404; it has passed before"), Some("404")]);
+}
+
+#[test]
 fn failures_in_the_grace_period_do_not_count_until_the_first_success() {
     let mut bench = Fixture::attached();
     let id = bench.running_as("c", checked);

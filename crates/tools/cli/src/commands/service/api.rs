@@ -198,7 +198,10 @@ impl MarathonClient {
 
     /// Ends the canary of the version that was read.
     pub(super) async fn promote(&self, app: &App, force: bool) -> anyhow::Result<()> {
-        let mut path = format!("/regency/promote{}?force={force}", app.id);
+        let mut path = format!(
+            "/regency/promote{}?force={force}&keepTraffic={}",
+            app.id, !force
+        );
         let version_parameter = app
             .condition
             .version_number

@@ -33,7 +33,7 @@ const DEPLOYED: &str = "deployed";
 /// Flags of the commands that start a deployment.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct DeployFlags {
-    /// Cancel a deployment of the same app that is in progress.
+    /// Cancel a deployment of the same app that is in progress, and accept a change that cuts off traffic.
     #[arg(long)]
     pub(super) force: bool,
 

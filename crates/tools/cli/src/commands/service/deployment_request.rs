@@ -95,12 +95,16 @@ impl DeploymentRequest {
         self.path.starts_with("/v2/deployments/") || self.path.starts_with(ROLLBACK_PATH)
     }
 
-    /// The query parameter `force` with its `&`, given `--force`. An undo has none, because the masters would then end
+    /// The query parameters for `--force`, each with its `&`. An undo has none, because the masters would then end
     /// the deployment without rolling it back.
     pub(super) fn force_parameter(&self, force: bool) -> String {
         match self.is_undo() {
             true => String::new(),
-            false => format!("&force={}", force || self.replaces_deployment),
+            false => format!(
+                "&force={}&keepTraffic={}",
+                force || self.replaces_deployment,
+                !force
+            ),
         }
     }
 

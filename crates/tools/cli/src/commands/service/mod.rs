@@ -130,7 +130,7 @@ pub(crate) enum ServiceCommand {
         flags: DeployFlags,
     },
     /// Let an upgrade that is paused at its canary replace the other instances.
-    #[command(mut_arg("force", |it| it.help("Promote even if the canary instances do not serve")))]
+    #[command(mut_arg("force", |it| it.help("Promote even if the canary instances do not serve, or traffic is cut off")))]
     Promote {
         /// Id of the app.
         app: String,

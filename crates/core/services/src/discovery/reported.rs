@@ -1,0 +1,179 @@
+//! The names and routes of an app that runs a version which a restored backup lacks.
+//!
+//! The backup's routes may lack a host or a password. So an orphan, or an app that is held for another version, is published
+//! with the labels that one of its tasks carries: those of its *reported* instance.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use prost::Message as _;
+use regency_routing::{
+    AppRouting, LabelledApp, LabelledPort, NameOwner, NameRegistry, has_same_route_labels,
+};
+use regency_wire::v1::{self, TaskInfo};
+
+use super::NameGrant;
+use crate::task_info::{LABEL_PREFIX, WITHHELD_LABEL};
+use crate::{Definition, Instance, Service, Version};
+
+impl Service {
+    /// Whether its instances can change what [`Self::reported_instance`] returns.
+    pub(crate) fn may_have_reported_labels(&self) -> bool {
+        self.review.is_some() || self.definition().is_none()
+    }
+
+    /// The newest instance that takes traffic, or else that is active, if its labels count in place of stored ones.
+    pub(crate) fn reported_instance(&self) -> Option<&Instance> {
+        let rank = |it: &&Instance| (self.takes_traffic(it), it.version(), it.task.generation);
+        let Some(newest) = self.definition() else {
+            return self.orphans().max_by_key(rank);
+        };
+        let backup = self.version_under_review()?;
+        self.other_configs().next()?;
+        let active = self
+            .instances
+            .values()
+            .map(AsRef::as_ref)
+            .filter(|it| it.is_active());
+        let instance = active
+            .filter(|it| self.is_own_instance(newest, it))
+            .max_by_key(rank)?;
+        // The candidate of the backup has passed its gates since, if nothing else is left.
+        let has_taken_over = || {
+            instance.runs_config_of(newest)
+                && self.traffic_by_config(newest.config) == [true, false]
+        };
+        let is_later =
+            (instance.version() > backup && !instance.runs_config_of(newest)) || has_taken_over();
+        let is_published = self
+            .published_version()
+            .is_some_and(|it| instance.runs_config_of(it));
+        (instance.task.is_adopted() && is_later && !is_published).then_some(instance)
+    }
+
+    /// Whether the former cluster went on from a version of the backup, whose routes are therefore outdated. Instances of the
+    /// `candidate` configuration alone do not show that.
+    pub(crate) fn has_outrun(&self, old: &Definition, candidate: Version) -> bool {
+        let mut adopted = self.instances.values().filter(|it| it.task.is_adopted());
+        self.reported_instance().is_some()
+            || adopted.any(|it| {
+                it.version() > old.version && ![old.config, candidate].contains(&it.config())
+            })
+    }
+
+    /// The grant of a stored version with the routes and the owner of an instance.
+    pub(super) fn stored_grant(&self, instance: &Instance) -> Option<NameGrant> {
+        let labels = instance.task_labels();
+        let owner = instance.name_owner();
+        let same = self.versions().find(|it| {
+            has_same_route_labels(&it.app.labels, &labels)
+                && it.app.name_owner() == owner
+                && instance
+                    .labels
+                    .service_ports
+                    .starts_with(&it.app.service_ports())
+        })?;
+        Some(same.names.clone().unwrap_or_default())
+    }
+
+    /// Enters the names of its reported instance in `registry`, if it has one.
+    pub(super) fn claim_reported_names(&self, registry: &mut NameRegistry) {
+        let Some(instance) = self.reported_instance() else {
+            return;
+        };
+        let labelled = || {
+            let text = instance
+                .task_labels()
+                .remove(&format!("{LABEL_PREFIX}{WITHHELD_LABEL}"))?;
+            serde_json::from_str::<BTreeSet<String>>(&text).ok()
+        };
+        let withheld = labelled().or_else(|| Some(self.stored_grant(instance)?.withheld));
+        registry.insert(
+            self.id.as_str(),
+            instance.name_owner(),
+            Arc::new(instance.routing()),
+            withheld.unwrap_or_default(),
+        );
+    }
+}
+
+fn label_map(labels: Option<&v1::Labels>) -> BTreeMap<String, String> {
+    let labels = labels.into_iter().flat_map(|it| &it.labels);
+    labels
+        .map(|it| (it.key.clone(), it.value().to_owned()))
+        .collect()
+}
+
+impl Instance {
+    fn task_info(&self) -> TaskInfo {
+        TaskInfo::decode(self.task.info.clone()).expect("its labels were read from it")
+    }
+
+    fn task_labels(&self) -> BTreeMap<String, String> {
+        label_map(self.task_info().labels.as_ref())
+    }
+
+    pub(super) fn name_owner(&self) -> NameOwner {
+        NameOwner {
+            role: self.task.role.clone(),
+            user: self.run_as().user,
+        }
+    }
+
+    /// The names that the labels and ports of its task ask for.
+    pub(super) fn routing(&self) -> AppRouting {
+        let info = self.task_info();
+        let declared = info.discovery.as_ref().and_then(|it| it.ports.as_ref());
+        let declared = declared.map_or(&[][..], |it| &it.ports);
+        // A port with two protocols is listed twice.
+        let groups = declared.chunk_by(|a, b| a.number == b.number && a.name == b.name);
+        let groups: Vec<_> = groups
+            .map(|same| {
+                let protocols = Vec::from_iter(same.iter().map(v1::Port::protocol));
+                (&same[0], protocols, label_map(same[0].labels.as_ref()))
+            })
+            .collect();
+        let service_ports = self
+            .labels
+            .service_ports
+            .iter()
+            .copied()
+            .chain(std::iter::repeat(0));
+        let ports =
+            groups
+                .iter()
+                .zip(service_ports)
+                .map(|((port, protocols, labels), service_port)| {
+                    let number = |it: u32| u16::try_from(it).unwrap_or(0);
+                    LabelledPort {
+                        name: port.name.as_deref(),
+                        container_port: number(container_port(&info, port.number).unwrap_or(0)),
+                        host_port: number(port.number),
+                        service_port,
+                        protocols,
+                        labels,
+                    }
+                });
+        AppRouting::read(&LabelledApp {
+            id: self.app().as_str(),
+            labels: &label_map(info.labels.as_ref()),
+            ports: &ports.collect::<Vec<_>>(),
+        })
+    }
+}
+
+/// The port in the container to which a port of the agent is mapped.
+fn container_port(info: &TaskInfo, host_port: u32) -> Option<u32> {
+    let container = info.container.as_ref()?;
+    let of_docker = container.docker.iter().flat_map(|it| &it.port_mappings);
+    let of_networks = container
+        .network_infos
+        .iter()
+        .flat_map(|it| &it.port_mappings);
+    let mut mappings = of_docker
+        .map(|it| (it.host_port, it.container_port))
+        .chain(of_networks.map(|it| (it.host_port, it.container_port)));
+    mappings
+        .find(|(host, _)| *host == host_port)
+        .map(|(_, container)| container)
+}
