@@ -366,6 +366,14 @@ mutants! {
         // Routing.
         /// The stream of endpoints does not report removed tasks.
         StreamKeepsRemoved,
+        /// Instances get no traffic while the masters are out of contact with their agents.
+        DoubtfulIsGone,
+        /// The instances on a machine that has shut down keep their traffic.
+        DisconnectedServes,
+        /// All instances are called with the port and scheme of the published version.
+        OneBackendForAll,
+        /// An app that is held after a restore has the routes of the backup.
+        BackupRoutesForHeldApp,
     }
 }
 

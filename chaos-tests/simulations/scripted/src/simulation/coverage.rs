@@ -128,7 +128,11 @@ const fn floors(profile: Profile) -> Floors {
             ("F1: a launch is dropped", 100),
             ("F1: an agent is unfit", 250),
         ],
-        Profile::Discovery => &[("D2: an instance that has served gets its signal", 300)],
+        Profile::Discovery => &[
+            ("D2: an instance that has served gets its signal", 300),
+            ("W10: a way to an app with a working instance", 300),
+            ("W10: only instances out of contact work", 70),
+        ],
         Profile::Applications => &[
             ("A1: an instance starts after its migration", 100),
             ("A2: a migration is repeated with a cause", 10),

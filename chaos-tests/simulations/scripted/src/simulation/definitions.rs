@@ -127,7 +127,7 @@ pub(super) struct AppSpec {
     pub(super) is_unique_per_host: bool,
     pub(super) depends_on_db: bool,
     pub(super) rolls_back: bool,
-    /// Whether it has a port with a VIP, an upstream, and a shutdown delay.
+    /// Whether it has a port with a VIP, routes, an upstream, and a shutdown delay.
     pub(super) uses_discovery: bool,
     pub(super) application: Option<ApplicationFields>,
     /// Whether its owner has set times in `unreachableStrategy`.
@@ -192,10 +192,7 @@ impl AppSpec {
             app["dependencies"] = json!([AppName::Db.path()]);
         }
         if self.uses_discovery {
-            let vip = format!("{}:{}", self.name, 80 + self.release % 2);
-            app["portDefinitions"] = json!([{"name": "main", "labels": {"VIP_0": vip}}]);
-            app["upstreams"] = json!({"PEER": format!("{}:main", self.upstream())});
-            app["shutdownDelaySeconds"] = json!(SHUTDOWN_DELAY_SECONDS);
+            self.add_discovery_fields(&mut app);
         }
         if self.rolls_back {
             app["labels"]["REGENCY_ROLLBACK_AFTER_SECONDS"] = json!("120");

@@ -87,7 +87,7 @@ impl World {
                 left
             };
             liveness::Presence {
-                left: left.is_some(),
+                left: left.is_some() && !leader.attached.contains(agent),
                 ..liveness::silence(contact.map(|it| it.0), leader.began.0, now.0, |_| 0)
             }
         };

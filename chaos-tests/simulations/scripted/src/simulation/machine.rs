@@ -19,7 +19,7 @@ use regency_wire::v1::task_status::Reason;
 use super::definitions::{AppName, AppSpec, Footprint, JobKind, JobSpec, Program};
 use crate::cluster::agent_info;
 
-pub(super) const RESOURCES: &str = "cpus:4.5;mem:1000;disk:1000;ports:[8000-8009]";
+pub(super) const RESOURCES: &str = "cpus:4.5;mem:1000;disk:1000;ports:[8000-8099]";
 const WHOLE_RESOURCES: &str = "cpus:4;mem:1000;disk:1000;ports:[8000-8099]";
 /// The cpus of an agent that jobs can use.
 pub(super) const WHOLE_CPUS: u64 = 4;

@@ -27,7 +27,8 @@ pub enum Profile {
     DamagedApps,
     /// A workflow with conditions that is started, stopped and retried in parts, beside jobs that cannot run.
     Workflows,
-    /// The histories of `mixed`, with upstreams, VIPs and shutdown delays.
+    /// The histories of `mixed`, with upstreams, VIPs, routes and shutdown delays. A fifth of `applications` and of
+    /// `together` has them too.
     Discovery,
     /// Upgrades with migrations, canaries and sidecars, and an app on every agent, under all faults.
     Applications,

@@ -157,7 +157,7 @@ impl World {
             ));
         }
         self.run_scaler();
-        if self.profile == Profile::Discovery {
+        if self.uses_discovery() {
             self.run_stable_ports();
         }
         self.masters.advance_catalogs();
@@ -375,6 +375,12 @@ impl World {
     pub(super) fn log_situation(&self, situation: &'static str) {
         self.count(situation);
         self.log(format_args!("{situation}"));
+    }
+
+    /// Whether its apps have routes and stable ports.
+    pub(super) fn uses_discovery(&self) -> bool {
+        let mut releases = self.releases.values();
+        releases.any(|it| matches!(it, Workload::App(app) if app.uses_discovery))
     }
 
     /// The living processes of all machines.

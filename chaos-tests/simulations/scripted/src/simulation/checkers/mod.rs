@@ -28,6 +28,7 @@ mod restore;
 mod rollouts;
 pub(super) mod silence;
 mod succession;
+mod traffic;
 mod validation;
 mod volume_agent;
 
@@ -72,6 +73,7 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
         Profile::Discovery => {
             let mut all = common();
             all.push(Box::<discovery::DiscoveryChecker>::default());
+            all.push(Box::<traffic::TrafficChecker>::default());
             return all;
         }
         Profile::Sickness => {
@@ -84,6 +86,7 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
             all.push(Box::<rollouts::RolloutChecker>::default());
             all.push(Box::<commits::CommitChecker>::default());
             all.push(Box::<volume_agent::VolumeAgentChecker>::default());
+            all.push(Box::<traffic::TrafficChecker>::default());
             return all;
         }
         // Its rules span the clusters.

@@ -26,10 +26,13 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
         Profile::Mixed => features::mixed(rng),
         Profile::Discovery => with_discovery(features::mixed(rng)),
         Profile::Sickness => with_sickness(features::mixed(rng), Rng::new(!seed)),
-        Profile::Applications if seed.is_multiple_of(10) => {
+        Profile::Applications if seed.is_multiple_of(5) => {
             with_discovery(features::applications(rng))
         }
         Profile::Applications => features::applications(rng),
+        Profile::Together if seed.is_multiple_of(5) => {
+            with_discovery(crowded(features::together(rng), Rng::new(!seed)))
+        }
         Profile::Together => crowded(features::together(rng), Rng::new(!seed)),
         Profile::Clusters => clusters::steps(&mut rng),
         Profile::Databases => features::databases(rng),
