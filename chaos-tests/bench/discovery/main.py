@@ -10,6 +10,7 @@ import traceback
 from contextlib import ExitStack
 from pathlib import Path
 
+import baseline
 import commits
 import forwarding
 import memory
@@ -27,7 +28,7 @@ BENCHMARKS = {
     "memory-limit": memory_limit.run,
     "commits": commits.run,
 }
-PARTS = BENCHMARKS | {"records": records.run}
+PARTS = BENCHMARKS | {"records": records.run, "baseline": baseline.run}
 
 
 def positive(text: str) -> int:
@@ -40,6 +41,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="run", formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("binary", type=Path)
     parser.add_argument("parts", nargs="*", default=list(BENCHMARKS), help="also `records`, which needs $MESOS_DNS")
+    parser.add_argument("--baseline", type=Path, help="an earlier build, for the part `baseline`")
     parser.add_argument("--rounds", type=positive, default=4, help="of each comparison")
     parser.add_argument("--seconds", type=positive, default=2, help="of each load in a round")
     parser.add_argument("--samples", type=positive, default=20, help="in each case of `propagation`")
@@ -49,6 +51,8 @@ def parse_options() -> argparse.Namespace:
     for part in options.parts:
         if part not in PARTS:
             parser.error(f"unknown part {part!r}; the parts are {', '.join(PARTS)}")
+    if "baseline" in options.parts and not options.baseline:
+        parser.error("the part `baseline` needs --baseline BINARY")
     mesos_dns = os.environ.get("MESOS_DNS", "")
     if "records" in options.parts and not shutil.which(mesos_dns):
         parser.error(f"MESOS_DNS is {mesos_dns!r}; `records` needs the path of the program mesos-dns")

@@ -3,6 +3,7 @@
 import os
 import signal
 import subprocess
+from collections.abc import Iterable
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple, Optional, Union
@@ -79,9 +80,13 @@ class Cluster:
         return self.directory / f"masters/{node}"
 
     def start_master(self, node: int) -> None:
-        name, peers = f"m{node}", ",".join(map(self.member, self.ports))
+        self.start_member(node, self.ports, "--bootstrap")
+
+    def start_member(self, node: int, members: Iterable[int], *words: str) -> None:
+        """Starts a master whose `--peers` are these members."""
+        name, peers = f"m{node}", ",".join(map(self.member, members))
         flags = [f"--id={node}", f"--ip={self.hosts[name].ip}", f"--data-dir={self.data_dir(node)}", f"--peers={peers}"]
-        self.spawn(name, *self.launcher(name), "regency", "master", "--bootstrap", *flags, *self.master_flags(node))
+        self.spawn(name, *self.launcher(name), "regency", "master", *words, *flags, *self.master_flags(node))
 
     def start_masters(self) -> None:
         for node in self.ports:

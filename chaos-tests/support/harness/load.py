@@ -1,4 +1,4 @@
-"""Steady requests to Traefik, none of which is repeated."""
+"""Steady requests to a proxy, none of which is repeated."""
 
 import threading
 import time
@@ -29,6 +29,8 @@ class Tally:
     slowest: float = 0
     responses: Counter[str] = field(default_factory=Counter)
     failures: list[str] = field(default_factory=list)
+    # When each failed request began.
+    failed_at: list[float] = field(default_factory=list)
 
     def report(self) -> None:
         requests = sum(self.responses.values()) + len(self.failures)
@@ -90,6 +92,7 @@ class Load:
                     tally.responses[body] += 1
             except (AssertionError, HTTPException, OSError) as error:
                 tally.failures.append(f"{time.strftime('%T', time.gmtime())} {error!r}")
+                tally.failed_at.append(began)
             with self.changed:
                 tally.slowest = max(tally.slowest, time.monotonic() - began)
                 tally.pending -= 1

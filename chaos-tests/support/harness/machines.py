@@ -101,6 +101,7 @@ class Machines(TlsCluster):
             "--providers.http.endpoint=http://127.0.0.1:8123/traefik",
             "--providers.http.pollInterval=1s",
             "--providers.providersThrottleDuration=1s",
+            "--serversTransport.insecureSkipVerify=true",
             self.certificate_flag,
         ]
         self.spawn("traefik", os.environ["TRAEFIK"], *flags)

@@ -8,6 +8,7 @@ Definition = dict[str, Any]
 
 # More than Traefik's poll and throttle (1 s each), the time to leave a frozen master (3 s), and a request.
 DELAY_SECONDS = int(os.environ.get("DELAY_SECONDS", 6))
+OUTAGE_SECONDS = int(os.environ.get("OUTAGE_SECONDS", 300))
 POSTGRES = max(Path("/usr/lib/postgresql").glob("*/bin/postgres")).parent
 SERVER = Path(__file__).resolve().with_name("web.py")
 VIP_NAME = "shopdb.marathon.l4lb.thisdcos.directory"
@@ -79,6 +80,22 @@ def web(version: int, instances: int) -> Definition:
         "constraints": [["hostname", "UNLIKE", "a1.example"], ["hostname", "GROUP_BY"]],
     }
     return ON_HOST | with_upstream("web") | placement | {"env": {"VERSION": str(version)}}
+
+
+def moving(index: int, scheme: str, health_path: str, pem: Path) -> Definition:
+    """Listens only at one of its two unnamed ports, and has only one path for health checks."""
+    service = {"server.port": f"index:{index}", "server.scheme": scheme}
+    service |= {"healthcheck.path": health_path, "healthcheck.interval": "1s"}
+    app = with_upstream("moving")
+    app["labels"] |= {f"traefik.http.services.moving.loadbalancer.{key}": value for key, value in service.items()}
+    return app | {
+        "cpus": 0.1,
+        "instances": 2,
+        "cmd": f"exec /usr/bin/python3 {SERVER} $PORT{index}",
+        "env": {"HEALTH_PATH": health_path} | ({"PEM": str(pem)} if scheme == "https" else {}),
+        "portDefinitions": [{"port": 0}, {"port": 0}],
+        "healthChecks": [{"protocol": "MESOS_TCP", "portIndex": index} | CHECK_TIMES],
+    }
 
 
 def bridge() -> Definition:

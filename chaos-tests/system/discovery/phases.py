@@ -8,13 +8,14 @@ from functools import partial
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
 import definitions
+from definitions import OUTAGE_SECONDS
 from harness.load import Load
 from harness.machines import ADDRESSES, AGENTS, MACHINES, MASTERS, Machines
 from harness.wait import eventually
 from shop import WEB_APPS, Shop, has_series
+from traffic import firewall, moving_route, restore, shutdown
 
 UPGRADES = int(os.environ.get("UPGRADES", 10))
-OUTAGE_SECONDS = int(os.environ.get("OUTAGE_SECONDS", 300))
 
 
 @contextmanager
@@ -184,4 +185,8 @@ PHASES = (
     database,
     job,
     missing_discovery,
+    moving_route,
+    firewall,
+    shutdown,
+    restore,
 )

@@ -2,6 +2,7 @@
 
 import json
 import os
+import ssl
 import sys
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -24,7 +25,7 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self) -> None:
-        self.respond(200, "shop_up 1\n")
+        self.respond(200 if os.environ.get("HEALTH_PATH", self.path) == self.path else 404, "shop_up 1\n")
 
     def do_POST(self) -> None:
         try:
@@ -42,4 +43,9 @@ class Handler(BaseHTTPRequestHandler):
 
 
 if __name__ == "__main__":
-    ThreadingHTTPServer(("", int(sys.argv[1])), Handler).serve_forever()
+    server = ThreadingHTTPServer(("", int(sys.argv[1])), Handler)
+    if "PEM" in os.environ:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(os.environ["PEM"])
+        server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
+    server.serve_forever()
