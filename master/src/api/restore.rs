@@ -118,11 +118,14 @@ fn add_app_releases(
     let mut batches =
         restore::write_batches(release_writes(&catalog, apps)?, bytes_max).into_iter();
     let writes = batches.next().unwrap_or_default();
-    release.changes.extend(
-        released_apps(&catalog, &writes)
-            .into_iter()
-            .map(|id| format!("app {id} is released, and follows its definition in the backup")),
-    );
+    release
+        .changes
+        .extend(released_apps(&catalog, &writes).into_iter().map(|id| {
+            let release = format!("app {id} is released, and follows its definition in the backup");
+            [vec![release], catalog.losses_by_release(&id)]
+                .concat()
+                .join("; ")
+        }));
     // After a restore, each app is compared with the agents' reports, and is held if they contradict it. Each write
     // ends that comparison for one app, held or not, so this count may include more apps than those listed above.
     if !writes.is_empty() {

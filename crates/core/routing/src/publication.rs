@@ -42,6 +42,8 @@ struct AcceptedRouter {
     /// A UDP router has none.
     rule: Option<String>,
     n_middlewares: usize,
+    /// Those of its middlewares that keep clients out, or may, since they are defined elsewhere.
+    n_guards: usize,
 }
 
 impl Publication {
@@ -133,6 +135,7 @@ impl NameRegistry {
                         if key.kind == ObjectKind::Router {
                             publication.routers.push(AcceptedRouter {
                                 key: key.clone(),
+                                n_guards: app.routing.n_guards(object),
                                 rule: object.settings["rule"].as_str().map(str::to_owned),
                                 n_middlewares: object.settings["middlewares"]
                                     .as_array()

@@ -47,14 +47,18 @@ impl Catalog {
         request: &Deployment,
         rights: &dyn Rights,
     ) -> Vec<String> {
-        let definitions = request
-            .scope
-            .iter()
-            .filter_map(|id| Some((id, self.app(id, rights).ok()?.1)));
-        let mut all = definitions.flat_map(|(id, definition)| {
-            self.warnings_since(before, definition, rights)
-                .into_iter()
-                .map(move |text| format!("{id}: {text}"))
+        let mut all = request.scope.iter().flat_map(|id| {
+            let texts = match self.app(id, rights) {
+                Ok((_, definition)) => self.warnings_since(before, definition, rights),
+                // It is removed.
+                Err(_) if before.app(id, rights).is_ok() => self
+                    .losses(before, id, rights)
+                    .into_iter()
+                    .map(|it| it.text)
+                    .collect(),
+                Err(_) => Vec::new(),
+            };
+            texts.into_iter().map(move |text| format!("{id}: {text}"))
         });
         let mut warnings = rollback_warnings(request);
         warnings.extend(all.by_ref().take(WARNINGS_MAX));

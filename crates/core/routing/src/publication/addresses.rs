@@ -1,6 +1,7 @@
 //! The comparison of the routes, hosts and virtual IPs (VIPs) at which clients reach two versions of an app.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use super::{AcceptedRouter, Publication};
 use crate::claim::Claim;
@@ -50,22 +51,9 @@ impl Publication {
     #[must_use]
     pub fn first_loss(&self, earlier: &Self) -> Option<String> {
         let of_routers = earlier.routers.iter().find_map(|old| {
-            let name = old
-                .rule
-                .as_deref()
-                .map_or(old.key.to_string(), |it| format!("route {}", quote(it)));
-            let is_alike = |new: &&AcceptedRouter| {
-                new.key == old.key || (new.rule.is_some() && new.rule == old.rule)
-            };
-            match self
-                .routers
-                .iter()
-                .filter(is_alike)
-                .map(|it| it.n_middlewares)
-                .max()
-            {
-                None => Some(format!("the {name}")),
-                Some(n) => (n < old.n_middlewares).then(|| format!("a middleware of the {name}")),
+            match self.successors(old).map(|it| it.n_middlewares).max() {
+                None => Some(format!("the {old}")),
+                Some(n) => (n < old.n_middlewares).then(|| format!("a middleware of the {old}")),
             }
         });
         of_routers.or_else(|| {
@@ -80,14 +68,55 @@ impl Publication {
         })
     }
 
+    /// The first route of `earlier` whose requests still arrive, with less that keeps clients out, as a phrase.
+    #[must_use]
+    pub fn first_opened_route(&self, earlier: &Self) -> Option<String> {
+        let mut guarded = earlier.routers.iter().filter(|it| it.n_guards > 0);
+        let opened = guarded.find(|old| {
+            let on_same_hosts = self
+                .routers
+                .iter()
+                .filter(|it| !it.hosts().is_disjoint(&old.hosts()));
+            let n_guards = self.successors(old).map(|it| it.n_guards).max();
+            n_guards
+                .or_else(|| on_same_hosts.map(|it| it.n_guards).max())
+                .is_some_and(|n| n < old.n_guards)
+        })?;
+        Some(format!("the {opened}"))
+    }
+
+    /// Its routers with the name or the rule of `old`.
+    fn successors(&self, old: &AcceptedRouter) -> impl Iterator<Item = &AcceptedRouter> {
+        self.routers
+            .iter()
+            .filter(|new| new.key == old.key || (new.rule.is_some() && new.rule == old.rule))
+    }
+
     pub(super) fn routed_hosts(&self) -> BTreeSet<String> {
-        let rules = self.routers.iter().filter_map(|router| {
-            let rule = Rule::parse(router.key.protocol, router.rule.as_ref()?);
-            Some(rule.expect("the rule of an accepted router is valid"))
-        });
-        rules
-            .flat_map(|rule| rule.routed_hosts)
+        self.routers
+            .iter()
+            .flat_map(AcceptedRouter::hosts)
+            .collect()
+    }
+}
+
+impl AcceptedRouter {
+    fn hosts(&self) -> BTreeSet<String> {
+        let rule = self
+            .rule
+            .iter()
+            .map(|it| Rule::parse(self.key.protocol, it).expect("an accepted rule is valid"));
+        rule.flat_map(|it| it.routed_hosts)
             .filter_map(|host| literal_host(&host))
             .collect()
+    }
+}
+
+impl fmt::Display for AcceptedRouter {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.rule {
+            Some(rule) => write!(formatter, "route {}", quote(rule)),
+            None => self.key.fmt(formatter),
+        }
     }
 }

@@ -11,7 +11,7 @@ use regency_wire::v1::TaskInfo;
 use regency_workload::framework::JOBS;
 
 use super::old_version::is_visible;
-use crate::{Catalog, Definition, Deployment, PathId, Rights, Service};
+use crate::{Catalog, Definition, Deployment, PathId, Rights, Service, Unrestricted};
 
 /// Traffic that a change of an app cuts off.
 #[derive(Debug)]
@@ -67,42 +67,47 @@ impl Catalog {
 
     /// The losses by the newest version of an app. With this catalog as `before`, those that its rollout has yet to cause.
     pub(crate) fn losses(&self, before: &Self, app: &PathId, rights: &dyn Rights) -> Vec<Loss> {
-        let (Some(old), Some(newest)) = (before.service(app), self.definition(app)) else {
+        let Some(old) = before.service(app) else {
             return Vec::new();
         };
+        let newest = self.definition(app).map(AsRef::as_ref);
         let mut losses = self.lost_callers(old, newest, rights);
         let published = old.published_version();
-        let has_other_names = old.reported_instance().is_some()
-            || published
-                .is_some_and(|it| it.config != newest.config && !it.app.has_names_of(&newest.app));
-        let has_other_ports =
-            published.is_some_and(|it| it.app.tcp_ports() != newest.app.tcp_ports());
-        if !(has_other_names || has_other_ports)
-            || !published.is_none_or(|it| is_visible(it, rights))
-        {
+        let differs = |it: &Definition| {
+            newest.is_none_or(|new| {
+                it.config != new.config
+                    && !(it.app.has_names_of(&new.app) && it.app.tcp_ports() == new.app.tcp_ports())
+            })
+        };
+        let has_other_names =
+            old.reported_instance().is_some() || published.is_some_and(|it| differs(it));
+        if !has_other_names || !published.is_none_or(|it| is_visible(it, rights)) {
             return losses;
         }
-        losses.extend(self.lost_names(before, old, newest, rights));
-        // A label that costs its own route is named first, and may be the cause of these too.
-        let dependents = before
-            .names
-            .dependents(app.as_str())
-            .filter_map(|it| PathId::new(it).ok());
+        losses.extend(
+            newest
+                .into_iter()
+                .flat_map(|it| self.lost_names(before, old, it, rights)),
+        );
+        let dependents = before.names.dependents(app.as_str());
         losses.extend(dependents.filter_map(|id| {
+            let id = PathId::new(id).ok()?;
             let (_, newest) = self.app(&id, rights).ok()?;
-            let mut lost = self
-                .lost_names(before, before.service(&id)?, newest, rights)
-                .into_iter();
-            let text = format!(
-                "it is needed by {id}: {}",
-                lost.find(|it| it.is_mistake)?.text
-            );
+            let lost = self.lost_names(before, before.service(&id)?, newest, rights);
+            let mistake = lost.into_iter().find(|it| it.is_mistake)?;
             Some(Loss {
-                text,
-                is_mistake: true,
+                text: format!("it is needed by {id}: {}", mistake.text),
+                ..mistake
             })
         }));
         losses
+    }
+
+    /// The traffic that a held app loses if it returns to its version in the backup.
+    #[must_use]
+    pub fn losses_by_release(&self, app: &PathId) -> Vec<String> {
+        let losses = self.losses(self, app, &Unrestricted);
+        losses.into_iter().map(|it| it.text).collect()
     }
 
     fn lost_names(
@@ -139,15 +144,34 @@ impl Catalog {
         let of_role = (has_other_role && !later.vips.is_empty()).then(|| {
             "its role changes, so its VIPs lead only to new instances, and named ones may get other addresses".to_owned()
         });
+        let of_guards = later.first_opened_route(&earlier).map(|route| {
+            format!("it no longer has a middleware that protects {route}, so anyone may reach that")
+        });
         of_addresses
             .into_iter()
+            .chain(of_guards)
             .chain(of_role)
             .map(Loss::warning)
             .collect()
     }
 
     /// The upstreams of running callers that lead to instances of `old`, and will not lead to those of `newest`.
-    fn lost_callers(&self, old: &Service, newest: &Definition, rights: &dyn Rights) -> Vec<Loss> {
+    fn lost_callers(
+        &self,
+        old: &Service,
+        newest: Option<&Definition>,
+        rights: &dyn Rights,
+    ) -> Vec<Loss> {
+        let id = &old.id;
+        let Some(newest) = newest.filter(|it| !it.app.is_suspended()) else {
+            let runs = old.instances.values().any(|it| it.is_active());
+            let callers = runs.then(|| self.callers(id)).unwrap_or_default();
+            let caller = callers.iter().find(|it| self.keeps_calling(it));
+            return Vec::from_iter(
+                caller
+                    .map(|it| Loss::warning(format!("it stops, {}", self.cutting_off(it, rights)))),
+            );
+        };
         let ports = newest.app.tcp_ports();
         let running = old
             .versions()
@@ -167,48 +191,52 @@ impl Catalog {
         if lost_ports.is_empty() && lost_roles.is_empty() {
             return Vec::new();
         }
-        let id = &newest.app.id;
         let callers = self.callers(id);
-        let name = |caller: &Caller| match caller
-            .app
-            .as_ref()
-            .filter(|it| self.app(it, rights).is_ok())
-        {
-            Some(app) => app.to_string(),
-            None => "a running app or job".to_owned(),
-        };
-        // A caller that gives the upstream up in the same request is cut off only until it is replaced.
-        let stays = |caller: &Caller| {
-            caller.app.as_ref().is_none_or(|app| {
-                let mut next = self
-                    .definition(app)
-                    .into_iter()
-                    .flat_map(|it| it.upstreams.values());
-                next.any(|it| {
-                    it.app == caller.upstream.app && it.port_name == caller.upstream.port_name
-                })
-            })
-        };
-        let mut losses = Vec::from_iter(lost_ports.iter().filter_map(|port| {
-            let caller = callers.iter().filter(|it| it.upstream.port_name == *port).max_by_key(|it| stays(it))?;
+        let of_ports = lost_ports.iter().filter_map(|port| {
+            let of_port = callers.iter().filter(|it| it.upstream.port_name == *port);
+            let caller = of_port.max_by_key(|it| self.keeps_calling(it))?;
             Some(Loss {
-                text: format!("it no longer has the port '{port}', which cuts off {} with the upstream {id}:{port}", name(caller)),
-                is_mistake: stays(caller),
+                text: format!(
+                    "it no longer has the port '{port}', {}",
+                    self.cutting_off(caller, rights)
+                ),
+                // A caller that gives the upstream up in the same request is cut off only until it is replaced.
+                is_mistake: self.keeps_calling(caller),
             })
-        }));
-        let of_role = callers.iter().find(|it| {
+        });
+        let is_tied = |it: &&Caller| {
             lost_roles
                 .iter()
                 .any(|role| self.is_tied_to(&it.upstream, role))
-        });
-        losses.extend(of_role.map(|caller| {
+        };
+        let of_role = callers.iter().find(is_tied).map(|caller| {
             Loss::warning(format!(
-                "its role changes, which cuts off {} with the upstream {id}:{} until that is restarted",
-                name(caller),
-                caller.upstream.port_name
+                "its role changes, {} until that is restarted",
+                self.cutting_off(caller, rights)
             ))
-        }));
-        losses
+        });
+        of_ports.chain(of_role).collect()
+    }
+
+    /// Whether a caller is meant to go on running with its upstream.
+    fn keeps_calling(&self, caller: &Caller) -> bool {
+        caller.app.as_ref().is_none_or(|app| {
+            let newest = self.definition(app).filter(|it| !it.app.is_suspended());
+            let mut upstreams = newest.into_iter().flat_map(|it| it.upstreams.values());
+            upstreams.any(|it| {
+                it.app == caller.upstream.app && it.port_name == caller.upstream.port_name
+            })
+        })
+    }
+
+    fn cutting_off(&self, caller: &Caller, rights: &dyn Rights) -> String {
+        let visible = caller
+            .app
+            .as_ref()
+            .filter(|it| self.app(it, rights).is_ok());
+        let name = visible.map_or("a running app or job", PathId::as_str);
+        let BoundUpstream { app, port_name, .. } = &caller.upstream;
+        format!("which cuts off {name} with the upstream {app}:{port_name}")
     }
 
     fn callers(&self, target: &PathId) -> Vec<Caller> {

@@ -39,11 +39,12 @@ impl Catalog {
             warnings.extend(self.newest_route_faults(service, &publication, rights.has_acls()));
         }
         warnings.extend_from_slice(definition.app.routing().warnings());
-        warnings.extend(
-            self.losses(before, &definition.app.id, rights)
-                .into_iter()
-                .map(|it| it.text),
-        );
+        let is_held = self.service(&definition.app.id).is_some_and(|it| {
+            it.version_under_review().is_some() && it.reported_instance().is_some()
+        });
+        let condition = if is_held { "if it is released, " } else { "" };
+        let losses = self.losses(before, &definition.app.id, rights);
+        warnings.extend(losses.iter().map(|it| format!("{condition}{}", it.text)));
         warnings.extend(self.postponed_change_warnings(definition, rights));
         if !publication.routes.is_empty() && definition.app.shutdown_delay_seconds.is_none() {
             warnings.push("it has routes but no shutdownDelaySeconds, so requests may fail when an instance stops; set more than the proxy takes to notice, such as 10".to_owned());

@@ -19,25 +19,23 @@ use crate::{Definition, Instance, Service, Version};
 impl Service {
     /// Whether its instances can change what [`Self::reported_instance`] returns.
     pub(crate) fn may_have_reported_labels(&self) -> bool {
-        self.review.is_some() || self.definition().is_none()
+        self.review.is_some() || self.definition().is_none() || self.instances.n_adopted > 0
     }
 
-    /// The newest instance that takes traffic, or else that is active, if its labels count in place of stored ones.
+    /// The instance whose labels count in place of stored ones.
     pub(crate) fn reported_instance(&self) -> Option<&Instance> {
-        let rank = |it: &&Instance| (self.takes_traffic(it), it.version(), it.task.generation);
         let Some(newest) = self.definition() else {
-            return self.orphans().max_by_key(rank);
+            return self.leading_instance(self.orphans());
         };
-        let backup = self.version_under_review()?;
-        self.other_configs().next()?;
-        let active = self
-            .instances
-            .values()
-            .map(AsRef::as_ref)
-            .filter(|it| it.is_active());
-        let instance = active
-            .filter(|it| self.is_own_instance(newest, it))
-            .max_by_key(rank)?;
+        self.other_configs()
+            .next()
+            .filter(|_| self.instances.n_adopted > 0)?;
+        let all = self.instances.values().map(AsRef::as_ref);
+        let own = all.filter(|it| it.is_active() && self.is_own_instance(newest, it));
+        let Some(backup) = self.version_under_review() else {
+            return self.leading_instance(own.filter(|it| self.keeps_labels_of(it, newest)));
+        };
+        let instance = self.leading_instance(own)?;
         // The candidate of the backup has passed its gates since, if nothing else is left.
         let has_taken_over = || {
             instance.runs_config_of(newest)
@@ -49,6 +47,34 @@ impl Service {
             .published_version()
             .is_some_and(|it| instance.runs_config_of(it));
         (instance.task.is_adopted() && is_later && !is_published).then_some(instance)
+    }
+
+    /// The newest of those that take traffic, or else of all. A canary comes last, unless others show its promotion.
+    fn leading_instance<'a>(
+        &self,
+        instances: impl Iterator<Item = &'a Instance>,
+    ) -> Option<&'a Instance> {
+        let past_gates = self.instances.values().filter(|it| !it.labels.is_canary);
+        let promoted: BTreeSet<_> = past_gates.map(|it| it.config()).collect();
+        instances.max_by_key(|it| {
+            (
+                self.takes_traffic(it),
+                promoted.contains(&it.config()),
+                it.version(),
+                it.task.generation,
+            )
+        })
+    }
+
+    /// After a user has applied or released the app, such labels stay like any old routes: until the newest version serves.
+    fn keeps_labels_of(&self, instance: &Instance, newest: &Definition) -> bool {
+        let is_awaited = match self.rollout.published() {
+            Some(config) => config == instance.config(),
+            None => !self.rollout.has_candidate() && !self.has_serving_instance_of(newest.config),
+        };
+        is_awaited
+            && instance.task.is_adopted()
+            && self.versions().all(|it| !instance.runs_config_of(it))
     }
 
     /// Whether the former cluster went on from a version of the backup, whose routes are therefore outdated. Instances of the

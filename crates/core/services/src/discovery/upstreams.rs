@@ -93,13 +93,12 @@ impl Catalog {
     ) -> Vec<String> {
         let caller = self.caller(definition);
         let mut faults = self.upstream_faults(&definition.upstreams, caller, rights);
-        let is_suspended = |app: &App| app.instances == 0 && !app.every_agent;
-        if is_suspended(&definition.app) {
+        if definition.app.is_suspended() {
             return faults;
         }
         faults.extend(definition.upstreams.iter().filter_map(|(name, upstream)| {
             let target = self.target(&upstream.app)?;
-            (is_suspended(target) && rights.may_view(Some(&target.run_as()))).then(|| {
+            (target.is_suspended() && rights.may_view(Some(&target.run_as()))).then(|| {
                 format!(
                     "the upstream {name} is {}:{}, but that app is scaled to 0",
                     upstream.app, upstream.port_name
@@ -289,6 +288,11 @@ impl Service {
 }
 
 impl App {
+    /// Whether it is scaled to 0.
+    pub(super) fn is_suspended(&self) -> bool {
+        self.instances == 0 && !self.every_agent
+    }
+
     /// The labels of each TCP port, by the port's name or else its position.
     pub(super) fn tcp_ports(&self) -> BTreeMap<String, &Labels> {
         let ports = self.ports().into_iter().enumerate();

@@ -152,10 +152,12 @@ impl<'a> Reconciler<'_, 'a> {
             && !agent_just_returned(self.inputs, instance)
     }
 
-    /// Whether an instance does not serve. If its agent has just returned from a partition, that is not known yet: the
+    /// Whether an instance neither serves nor gets traffic. If its agent has just returned from a partition, that is not known yet: the
     /// instance may have become healthy in the meantime.
     pub(super) fn is_known_to_be_down(&self, instance: &Instance) -> bool {
-        !instance.may_serve() && !agent_just_returned(self.inputs, instance)
+        !instance.may_serve()
+            && !self.service.takes_traffic(instance)
+            && !agent_just_returned(self.inputs, instance)
     }
 }
 

@@ -101,12 +101,13 @@ fn withdrawal(catalog: &Catalog, task: &TaskId) -> Option<Withdrawal> {
         let newest = catalog.definition(instance.app());
         newest.is_some_and(|it| !it.app.allows_extra_instances())
     };
-    // An instance that fails its checks gets no requests, and a delay would only postpone its successor.
-    if !instance.passes_checks() && successor_must_wait() {
+    // For an instance that fails its checks and gets no requests, a delay would only postpone its successor.
+    let service = catalog.service(instance.app())?;
+    if !instance.passes_checks() && !service.takes_traffic(instance) && successor_must_wait() {
         return None;
     }
     Some(Withdrawal {
-        delay: catalog.service(instance.app())?.shutdown_delay()?,
+        delay: service.shutdown_delay()?,
         task: instance.task.key.clone(),
     })
 }

@@ -56,7 +56,8 @@ struct Candidate {
     migration: Option<Migration>,
     canary: Option<Canary>,
     fallback: Option<Fallback>,
-    /// The version whose routes are published, if that is not [`Service::version_in_force`].
+    /// The version whose routes are published, if that is not [`Service::version_in_force`]. After a restore it may be
+    /// known only from instances.
     published: Option<Version>,
     /// The length of the pauses that have ended. Deadlines do not count it.
     paused_ms: u64,
@@ -236,7 +237,7 @@ impl Rollout {
         self.candidate.as_ref()?.fallback
     }
 
-    fn published(&self) -> Option<Version> {
+    pub(crate) fn published(&self) -> Option<Version> {
         self.candidate.as_ref()?.published
     }
 

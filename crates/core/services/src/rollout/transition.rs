@@ -137,8 +137,8 @@ impl Transition<'_> {
         rollout
     }
 
-    /// The published routes stay until the last gate is passed and an instance of the candidate takes traffic, or no other
-    /// does. Then they change for good: a path must not lose its new password because that instance crashes.
+    /// The published routes stay until the last gate is passed and an instance of the candidate serves, or no other
+    /// takes traffic. Then they change for good: a path must not lose its new password because that instance crashes.
     fn published(
         &self,
         candidate: &Candidate,
@@ -147,22 +147,25 @@ impl Transition<'_> {
         config: Version,
     ) -> Option<Version> {
         let service = self.service;
+        let is_awaited = || {
+            let [_, has_other_traffic] = service.traffic_by_config(config);
+            // Until the agents of a restored cluster have reported, it is not known what serves.
+            has_other_traffic
+                && !service.has_serving_instance_of(config)
+                && !awaits_agents(&self.catalog.state)
+        };
+        let reported = service.reported_instance().map(Instance::config);
+        if reported.is_some_and(|it| it != config) && (candidate.has_gates() || is_awaited()) {
+            return reported;
+        }
         let behind_gate = candidate.fallback.filter(|_| candidate.has_gates());
         let behind_gate = behind_gate.and_then(|it| service.version(it.version));
         let stays = |old: &&Arc<Definition>| {
             if old.config == config || service.has_outrun(old, config) {
                 return false;
             }
-            if behind_gate.is_some() {
-                return true;
-            }
-            // Until the agents of a restored cluster have reported, it is not known what serves.
-            let is_awaited = || {
-                !awaits_agents(&self.catalog.state)
-                    && service.traffic_by_config(config) == [false, true]
-            };
             if candidate.has_gates() {
-                return is_awaited();
+                return behind_gate.is_some() || is_awaited();
             }
             !app.has_names_of(&old.app)
                 && is_awaited()

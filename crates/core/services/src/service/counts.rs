@@ -76,6 +76,8 @@ pub(crate) struct InstanceMap {
     pub(super) serving_by_config: BTreeMap<Version, usize>,
     /// The number of all instances of each configuration.
     pub(crate) by_config: BTreeMap<Version, usize>,
+    /// The number of those that a restored backup lacks.
+    pub(crate) n_adopted: usize,
 }
 
 impl InstanceMap {
@@ -94,6 +96,9 @@ impl InstanceMap {
 
     fn adjust(&mut self, instance: &Instance, delta: isize) {
         self.counts.adjust(instance, delta);
+        self.n_adopted = self
+            .n_adopted
+            .strict_add_signed(delta * isize::from(instance.task.is_adopted()));
         let serving = instance.is_serving().then_some(&mut self.serving_by_config);
         for counts in serving.into_iter().chain([&mut self.by_config]) {
             let count = counts.entry(instance.labels.config).or_default();

@@ -35,6 +35,8 @@ pub(crate) struct InstanceLabels {
     /// The HTTP status codes that mean ready; none without a readiness check.
     pub(crate) ready_codes: Vec<u16>,
     pub(crate) has_health_check: bool,
+    /// Whether it was launched before the promotion of its version. Releases before 0.5.0 did not label it.
+    pub(crate) is_canary: bool,
     pub(crate) upstreams: BoundUpstreams,
     /// How long the instance must run before it serves, if the app sets a minimum uptime or is upgraded without
     /// checks. It is stored in the label `uptime`.
@@ -65,6 +67,7 @@ impl InstanceLabels {
         let withheld = withheld
             .map(|it| serde_json::json!(it).to_string())
             .filter(|it| it.len() <= WITHHELD_BYTES_MAX);
+        let canary = definition.planned_rollout().canary();
         let labels = [
             (
                 "uptime",
@@ -77,6 +80,10 @@ impl InstanceLabels {
             ("service_ports", comma_separated(app.service_ports().iter())),
             ("ports", comma_separated(launch.host_ports.iter().flatten())),
             ("ready", comma_separated(ready_codes)),
+            (
+                "canary",
+                canary.map(|_| "true".to_owned()).unwrap_or_default(),
+            ),
             (WITHHELD_LABEL, withheld.unwrap_or_default()),
         ];
         let non_empty = labels.into_iter().filter(|(_, value)| !value.is_empty());
@@ -120,6 +127,7 @@ impl InstanceLabels {
             ports: numbers("ports")?,
             service_ports: numbers("service_ports")?,
             ready_codes: numbers("ready")?,
+            is_canary: label("canary").is_some(),
             has_health_check: task.health_check.is_some(),
             upstreams: upstreams::from_task(task).ok()?,
             warm_up_seconds: numbers("uptime")?.first().copied(),

@@ -131,9 +131,15 @@ fn definition_change(
         version: Some(before.version_number(&service.id)),
         fields,
         gates: service.gates_ahead(),
-        warnings: new
-            .map(|it| after.warnings_since(before, it, rights))
-            .unwrap_or_default(),
+        warnings: match new {
+            Some(new) => after.warnings_since(before, new, rights),
+            None => Vec::from_iter(
+                after
+                    .losses(before, &service.id, rights)
+                    .into_iter()
+                    .map(|it| it.text),
+            ),
+        },
         ..ChangePlan::default()
     }
 }

@@ -446,3 +446,82 @@ fn a_route_that_needs_a_lost_grant_is_closed() {
         );
     }
 }
+
+#[test]
+fn a_canary_that_was_not_promoted_decides_no_route_after_a_restore() {
+    let version = |labels: &str| with(routed("web", labels), "canary", json!({"instances": 1}));
+    let protected = version(&format!("{HOST}; {PASSWORD}"));
+    let cluster = restored(&[protected], &[version(HOST)]);
+    assert_eq!(
+        (cluster.tasks("web").len(), routers(&cluster).len()),
+        (2, 2)
+    );
+}
+
+#[test]
+fn the_labels_of_instances_stay_until_the_applied_or_released_version_serves() {
+    let protected = routed("web", &format!("{HOST}; {PASSWORD}"));
+    for (first, is_released) in [("web", true), ("web", false), ("other", false)] {
+        let mut cluster = restored(
+            &[routed(first, if first == "web" { HOST } else { "" })],
+            std::slice::from_ref(&protected),
+        );
+        let warnings = if is_released {
+            let losses = cluster.catalog.losses_by_release(&id("web")).concat();
+            let writes = regency_services::restore::release_writes(&cluster.catalog, &[]).unwrap();
+            cluster.commit(Command::WriteDocuments(WriteDocuments { writes }));
+            losses
+        } else {
+            apply(
+                &mut cluster,
+                &[with(routed("web", HOST), "cmd", json!("newer"))],
+            )
+            .1
+        };
+        assert!(
+            warnings.contains("a middleware that protects the route"),
+            "{warnings}"
+        );
+        cluster.pass(60_000);
+        assert_eq!(routers(&cluster), ["admin", "web"]);
+        start_newest(&mut cluster, "web");
+        assert_eq!(routers(&cluster), ["web"]);
+    }
+}
+
+#[test]
+fn a_version_without_checks_changes_no_route_before_its_minimum_uptime() {
+    let version = |labels| with(routed("web", labels), "healthChecks", json!([]));
+    let mut cluster = running(&[version(HOST)]);
+    cluster.pass(20_000);
+    apply(&mut cluster, &[version(PASSWORD)]);
+    cluster.settle();
+    assert_eq!(routers(&cluster), ["web"]);
+    cluster.pass(20_000);
+    assert_eq!(routers(&cluster), ["admin"]);
+}
+
+#[test]
+fn a_removal_or_suspension_names_those_who_need_the_app() {
+    let user = routed(
+        "api",
+        "routers.api.rule=Host(`api`); routers.api.middlewares=staff",
+    );
+    let apps = [
+        routed("web", PASSWORD),
+        with(user, "upstreams", json!({"WEB": "/web:0"})),
+    ];
+    let suspension = Request::UpdateApp(id("web"), json!({"instances": 0}), UpdateMode::Patch);
+    for (request, loses_route) in [(Request::DeleteApp(id("web")), true), (suspension, false)] {
+        let (refusal, warnings) = judge(&mut running(&apps), &request);
+        assert!(
+            refusal.is_none() && warnings.contains("cuts off /api"),
+            "{warnings}"
+        );
+        assert_eq!(
+            warnings.contains("needed by /api"),
+            loses_route,
+            "{warnings}"
+        );
+    }
+}

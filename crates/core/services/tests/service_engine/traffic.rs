@@ -148,3 +148,20 @@ fn a_failed_check_cuts_off_only_an_instance_that_others_can_stand_in_for() {
         assert_eq!(in_traffic(&cluster), expected);
     }
 }
+
+#[test]
+fn an_upgrade_spares_the_doubtful_instances_that_carry_the_traffic() {
+    let (mut cluster, _) = one_on_each(&["a"], json!({}));
+    let status = TaskStatus {
+        healthy: Some(false),
+        message: Some(RELAPSE_SUFFIX.to_owned()),
+        ..TaskStatus::default()
+    };
+    cluster.report_status(&cluster.tasks("web")[0], TaskState::Running, &status);
+    cluster.put("web", json!({"cmd": "newer", "constraints": []}));
+    cluster.pass(60_000);
+    assert_eq!(
+        (cluster.tasks("web").len(), in_traffic(&cluster)),
+        (2, vec![0])
+    );
+}

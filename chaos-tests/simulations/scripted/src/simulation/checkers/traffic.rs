@@ -12,7 +12,7 @@ use regency_workload::restore;
 use super::{Checker, Event, Order, require};
 use crate::CheckResult;
 use crate::simulation::client::{Client, Target};
-use crate::simulation::definitions::AppName;
+use crate::simulation::definitions::{AppName, AppSpec};
 use crate::simulation::machine::{Machine, Process};
 use crate::simulation::routes::CONTESTED_HOST;
 use crate::simulation::world::World;
@@ -25,6 +25,8 @@ pub(super) struct TrafficChecker {
     snapshot: Option<Snapshot>,
     /// The processes that the present masters have seen at work.
     known: BTreeSet<u64>,
+    /// The processes whose app was removed, even if it was created again.
+    removed: BTreeSet<u64>,
     /// The processes that were started for each app, whatever became of them.
     launches: Vec<(AppName, u64)>,
     /// The apps whose `/admin` has needed a password, and whose owner has ordered no version without one since.
@@ -47,7 +49,7 @@ impl Checker for TrafficChecker {
                 self.restored.retain(|it| world.wanted(*it).is_none());
                 self.contested_host_owner = None;
             }
-            Event::Ordered(Order::Define(app) | Order::Remove(app)) => {
+            Event::Ordered(Order::Define(app) | Order::Remove(app) | Order::TakeAlong(app)) => {
                 if self.restored.remove(&app) {
                     self.contested_host_owner = None;
                 }
@@ -66,6 +68,12 @@ impl Checker for TrafficChecker {
 
 impl TrafficChecker {
     fn note_orders(&mut self, world: &World) {
+        for app in AppName::ALL {
+            if world.wanted(app).is_none() && !self.restored.contains(&app) {
+                self.removed
+                    .extend(world.instances(app).map(|(_, it)| it.pid));
+            }
+        }
         self.protected.retain(|app| {
             self.restored.contains(app) || world.wanted(*app).is_some_and(|it| it.has_password())
         });
@@ -121,11 +129,9 @@ impl TrafficChecker {
             it.is_serving() && is_wanted && self.known.contains(&it.pid)
         });
         let is_given_up = |process: &Process| {
-            let is_stopped = world
-                .wanted(app)
-                .map_or(!self.restored.contains(&app), |it| {
-                    it.instances == 0 && app != AppName::Exporter
-                });
+            let is_suspended = |it: AppSpec| it.instances == 0 && app != AppName::Exporter;
+            let is_stopped =
+                self.removed.contains(&process.pid) || world.wanted(app).is_some_and(is_suspended);
             let has_successor = matches!(app, AppName::Db | AppName::Billing)
                 && (self
                     .launches

@@ -97,7 +97,8 @@ impl MarathonClient {
                 bail!("the leader does not know --if-version; upgrade the masters");
             }
         }
-        let wants_warnings = change.method == Method::PUT || change.is_undo();
+        let wants_warnings =
+            change.method == Method::PUT || change.may_delete() || change.body["instances"] == 0;
         let parameters = format!("warnings={wants_warnings}{}", change.force_parameter(force));
         let response = self.send(change, &parameters).await?;
         DeploymentResult::deserialize(response).context("the response names no deployment")
