@@ -81,10 +81,8 @@ impl Service {
     /// `candidate` configuration alone do not show that.
     pub(crate) fn has_outrun(&self, old: &Definition, candidate: Version) -> bool {
         let mut adopted = self.instances.values().filter(|it| it.task.is_adopted());
-        self.reported_instance().is_some()
-            || adopted.any(|it| {
-                it.version() > old.version && ![old.config, candidate].contains(&it.config())
-            })
+        adopted
+            .any(|it| it.version() > old.version && ![old.config, candidate].contains(&it.config()))
     }
 
     /// The grant of a stored version with the routes and the owner of an instance.

@@ -155,7 +155,12 @@ impl Transition<'_> {
                 && !awaits_agents(&self.catalog.state)
         };
         let reported = service.reported_instance().map(Instance::config);
-        if reported.is_some_and(|it| it != config) && (candidate.has_gates() || is_awaited()) {
+        let current = match reported {
+            Some(config) => service.versions().find(|it| it.config == config),
+            None => service.published_version(),
+        };
+        let is_unstored = current.is_none() && reported.is_some_and(|it| it != config);
+        if is_unstored && (candidate.has_gates() || is_awaited()) {
             return reported;
         }
         let behind_gate = candidate.fallback.filter(|_| candidate.has_gates());
@@ -174,7 +179,7 @@ impl Transition<'_> {
                     .names
                     .spans_apps(app.id.as_str(), [&old.app.routing(), &app.routing()])
         };
-        let old = service.published_version().filter(stays);
+        let old = current.filter(stays);
         let (published, published_config) =
             old.map_or((version, config), |it| (it.version, it.config));
         (published_config != behind_gate.map_or(config, |it| it.config)).then_some(published)
