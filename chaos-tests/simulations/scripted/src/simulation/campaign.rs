@@ -357,6 +357,22 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_restore_keeps_ports_and_passwords_and_trusts_no_port_of_its_backup() {
+        assert_seeds_hold(Profile::Discovery, &[1_231, 1_751, 1_890, 1_996]);
+    }
+
+    #[test]
+    fn the_published_version_comes_to_rest_after_a_restore() {
+        assert_seeds_hold(Profile::Applications, &[10_118]);
+        assert_seeds_hold(Profile::Together, &[10_781]);
+    }
+
+    #[test]
+    fn a_waiting_claim_does_not_follow_a_launch_from_agent_to_agent() {
+        assert_seeds_hold(Profile::Discovery, &[10_347]);
+    }
+
     fn assert_seeds_hold(profile: Profile, seeds: &[u64]) {
         for seed in seeds {
             assert_eq!(Campaign::run(profile, *seed..seed + 1).failures(0), [""; 0]);

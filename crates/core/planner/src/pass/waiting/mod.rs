@@ -218,6 +218,8 @@ impl<'a> Pass<'_, 'a> {
             if postponed_for < POSTPONEMENT_MAX {
                 return;
             }
+            // The next change waits again. Otherwise a claim could follow a launch from agent to agent, and block it for ever.
+            self.memory.timers.postponed_claims.remove(&claim.owner);
         }
         self.decisions
             .add_waiting_claim(&claim.owner, role, claim.parts.clone());
