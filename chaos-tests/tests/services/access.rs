@@ -141,9 +141,7 @@ async fn no_principal_reads_changes_or_runs_more_than_the_acls_allow() {
     // An app is handed to the team. Its earlier version stays hidden, also in warnings.
     let route = json!({"traefik.http.routers.old.rule": "Host(`hidden.example`)"});
     let path = "PUT /v2/apps/shop/handed";
-    admin
-        .deploy(path, app(json!({"instances": 0, "labels": route})))
-        .await;
+    admin.deploy(path, app(json!({"labels": route}))).await;
     let handed =
         json!({"user": "nobody", "role": "team", "labels": {}, "instances": 1, "cpus": 64});
     admin.ok(path, handed).await;

@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn offers_of_an_agent_that_left_this_leader_are_rescinded_after_a_grace() {
+    fn an_agent_that_left_this_leader_is_suspected_at_once_and_loses_its_offers_after_a_grace() {
         let mut cluster = Cluster::new();
         let agent = cluster.agent(1, "cpus:1");
         let framework = cluster.subscribe("eng", Capabilities::default());
@@ -239,6 +239,16 @@ mod tests {
             }
         };
         let now = ClusterTime(10_000);
+        let suspicion = Command::SuspectAgents(SuspectAgents {
+            agents: vec![(agent, now)],
+        });
+        assert_eq!(
+            judge(&cluster.state, now, TIMEOUT, left(0)),
+            std::slice::from_ref(&suspicion)
+        );
+        // One that was never attached here is not suspected, and keeps them: it may not have found this leader yet.
+        assert_eq!(judge(&cluster.state, now, TIMEOUT, |_| silent(20)), []);
+        cluster.ok(suspicion);
         assert_eq!(judge(&cluster.state, now, TIMEOUT, left(4)), []);
         assert_eq!(
             judge(&cluster.state, now, TIMEOUT, left(5)),
@@ -246,7 +256,6 @@ mod tests {
                 offers: vec![offer]
             })]
         );
-        // One that was never attached here keeps them: it may not have found this leader yet.
         assert_eq!(judge(&cluster.state, now, TIMEOUT, |_| silent(20)), []);
         let once_suspected = judge(&cluster.state, ClusterTime(30_000), TIMEOUT, |_| silent(25));
         let offers = vec![offer];

@@ -61,20 +61,23 @@ fn read_ports(catalog: &Catalog) -> BTreeMap<u16, StablePort> {
     let mut ports = BTreeMap::new();
     for (port, record) in PortTable::read(catalog.newest_state()).records() {
         let declared = VipKey::from_record(record).and_then(|key| vips.remove(&key));
-        let (backends, vip) = match (&record.target, declared) {
-            // Tasks disagree on the target of this port. It gets no backends, so that none reaches the wrong app.
-            _ if record.is_contested => (Vec::new(), None),
-            (PortTarget::App(target), _) => (vec![target.clone()], None),
-            (PortTarget::Vip(vip), Some(declared)) => (declared.backends, Some(vip.clone())),
-            // No app declares this VIP any more.
-            (PortTarget::Vip(_), None) => continue,
-        };
-        let published = StablePort {
+        let mut published = StablePort {
             port: *port,
             role: record.role.clone(),
-            backends,
-            vip,
+            ..StablePort::default()
         };
+        match (&record.target, declared) {
+            // Tasks disagree on the target of this port. It gets no backends, so that none reaches the wrong app.
+            _ if record.is_contested => {}
+            (PortTarget::App(target), _) => published.backends.push(target.clone()),
+            (PortTarget::Vip(vip), Some(declared)) => {
+                published.backends = declared.backends;
+                published.other_ports = declared.other_ports;
+                published.vip = Some(vip.clone());
+            }
+            // No app declares this VIP any more.
+            (PortTarget::Vip(_), None) => continue,
+        }
         ports.insert(*port, published);
     }
     ports

@@ -214,16 +214,21 @@ impl Snapshot {
         for app in self.catalog.apps_changed_since(&before.catalog) {
             keys.extend(
                 self.serving_tasks(app)
-                    .symmetric_difference(&before.serving_tasks(app)),
+                    .symmetric_difference(&before.serving_tasks(app))
+                    .map(|(key, _)| *key),
             );
         }
         keys
     }
 
-    fn serving_tasks(&self, app: &PathId) -> BTreeSet<&TaskKey> {
+    /// Each with whether it is doubtful.
+    fn serving_tasks(&self, app: &PathId) -> BTreeSet<(&TaskKey, bool)> {
         let service = self.catalog.service(app).into_iter();
-        let serving = service.flat_map(Service::instances_in_traffic);
-        serving.map(|instance| &instance.task.key).collect()
+        let serving = service.flat_map(|service| {
+            let instances = service.instances_in_traffic();
+            instances.map(|it| (&it.task.key, service.is_doubtful_in_use(it)))
+        });
+        serving.collect()
     }
 
     fn masters(&self) -> impl Iterator<Item = ClusterHost> {

@@ -112,6 +112,11 @@ fn endpoint_without_port(catalog: &Catalog, task: &Task, info: &TaskInfo) -> End
         .and_then(|discovery| discovery.name.clone())
         .filter(|name| !name.is_empty());
     Endpoint {
+        doubtful: instance.as_ref().is_some_and(|it| {
+            catalog
+                .service(it.app())
+                .is_some_and(|service| service.is_doubtful_in_use(it))
+        }),
         config: instance
             .as_ref()
             .map(|instance| instance.config().to_string()),

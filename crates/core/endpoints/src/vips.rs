@@ -22,6 +22,8 @@ pub(crate) struct VipKey {
 #[derive(Debug, Default)]
 pub(crate) struct DeclaredVip {
     pub(crate) backends: Vec<AppPort>,
+    /// See `StablePort::other_ports`.
+    pub(crate) other_ports: BTreeMap<String, BTreeMap<String, String>>,
     /// The author of one of these apps.
     pub(crate) author: Option<String>,
 }
@@ -46,9 +48,10 @@ pub(crate) fn declared(catalog: &Catalog) -> BTreeMap<VipKey, DeclaredVip> {
     let mut vips: BTreeMap<VipKey, DeclaredVip> = BTreeMap::new();
     // ACLs restrict only routes, so they make no difference to VIPs.
     let has_acls = false;
-    for (service, publication) in catalog.publications(has_acls) {
+    for (service, mut publication) in catalog.publications(has_acls) {
         let (role, author) = service.publisher().unwrap_or_default();
         for label in publication.vips {
+            let other_ports = publication.other_vip_ports.remove(&label);
             let key = VipKey {
                 role: role.to_owned(),
                 host: label.host,
@@ -56,7 +59,9 @@ pub(crate) fn declared(catalog: &Catalog) -> BTreeMap<VipKey, DeclaredVip> {
             };
             let vip = vips.entry(key).or_default();
             vip.author = author.map(str::to_owned);
-            // If an upgrade renames the port, its instances have different names for it.
+            vip.other_ports
+                .extend(other_ports.map(|it| (service.id.to_string(), it)));
+            // A discovery of 0.4.0 finds a port that an upgrade renames only by all its names.
             let other_names = service.other_port_names(&label.port_name);
             let names = [label.port_name].into_iter().chain(other_names);
             vip.backends.extend(names.map(|port_name| AppPort {

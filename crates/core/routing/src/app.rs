@@ -6,27 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
 use crate::claim::Claim;
 use crate::label::{Diagnostics, Label, limit_messages};
 use crate::port::LabelledPort;
-use crate::traefik::key::{ObjectKey, ObjectKind};
+use crate::traefik::key::ObjectKey;
 use crate::traefik::labels::{self, is_traefik_key};
 use crate::traefik::object::{TraefikObject, match_criteria};
 use crate::traefik::prefix;
 use crate::vip::{self, VipLabel};
 use crate::{dns, marathon_lb};
 
-/// The types of middlewares that keep clients out. A chain may contain one.
-const GUARD_TYPES: [&str; 6] = [
-    "basicAuth",
-    "digestAuth",
-    "forwardAuth",
-    "ipAllowList",
-    "ipWhiteList",
-    "chain",
-];
 const MAX_ROUTE_LABELS: usize = 512;
 const MAX_ROUTE_LABEL_BYTES: usize = 64 * 1024;
 
@@ -106,22 +95,6 @@ impl AppRouting {
     /// The services and middlewares that its objects refer to.
     pub(crate) fn references(&self) -> impl Iterator<Item = &ObjectKey> {
         self.objects.values().flat_map(TraefikObject::references)
-    }
-
-    /// The number of a router's middlewares that may keep clients out.
-    pub(crate) fn n_guards(&self, router: &TraefikObject) -> usize {
-        let names = router.settings["middlewares"]
-            .as_array()
-            .into_iter()
-            .flatten();
-        let is_harmless = |name: &&Value| {
-            let mut own = router
-                .references()
-                .filter(|key| key.kind == ObjectKind::Middleware && *name == &key.name);
-            let middleware = own.find_map(|key| self.objects.get(key));
-            middleware.is_some_and(|it| GUARD_TYPES.iter().all(|kind| it.settings[kind].is_null()))
-        };
-        names.filter(|it| !is_harmless(it)).count()
     }
 
     /// Those of its references that another app must define.

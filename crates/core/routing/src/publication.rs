@@ -8,6 +8,9 @@
 mod addresses;
 mod checks;
 mod configurations;
+mod guards;
+
+use std::collections::BTreeMap;
 
 use regency_api::endpoints::RouteObject;
 
@@ -28,6 +31,8 @@ pub struct Publication {
     pub routes: Vec<RouteObject>,
     /// Its virtual addresses.
     pub vips: Vec<VipLabel>,
+    /// For a VIP, the port at which the instances of other configurations have it, if that differs; by configuration.
+    pub other_vip_ports: BTreeMap<VipLabel, BTreeMap<String, String>>,
     /// What is left out, why, and what to do. No app of another owner is named.
     pub problems: Vec<String>,
     /// Those of the problems that leave out a VIP, an object or a setting.
@@ -42,7 +47,7 @@ struct AcceptedRouter {
     /// A UDP router has none.
     rule: Option<String>,
     n_middlewares: usize,
-    /// Those of its middlewares that keep clients out, or may, since they are defined elsewhere.
+    /// Those of its middlewares that keep clients out, or may, since Traefik's files define them.
     n_guards: usize,
 }
 
@@ -135,7 +140,7 @@ impl NameRegistry {
                         if key.kind == ObjectKind::Router {
                             publication.routers.push(AcceptedRouter {
                                 key: key.clone(),
-                                n_guards: app.routing.n_guards(object),
+                                n_guards: self.n_guards(object),
                                 rule: object.settings["rule"].as_str().map(str::to_owned),
                                 n_middlewares: object.settings["middlewares"]
                                     .as_array()

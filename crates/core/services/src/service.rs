@@ -58,6 +58,8 @@ pub struct Service {
     pub(crate) rollout: Arc<Rollout>,
     /// The instance that failed last.
     pub last_failure: Option<Arc<Instance>>,
+    /// The newest ended instance that a restored backup lacked.
+    pub(crate) last_adopted: Option<Arc<Instance>>,
     pub(crate) failures: Failures,
     /// The versions that are kept, including deletions.
     pub(crate) history: OrdMap<Version, Revision>,
@@ -91,6 +93,7 @@ impl Service {
             change: None,
             rollout: Arc::default(),
             last_failure: None,
+            last_adopted: None,
             failures: Failures::default(),
             history: OrdMap::new(),
             scaled_count: None,

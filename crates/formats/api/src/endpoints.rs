@@ -102,6 +102,9 @@ pub struct Endpoint {
     pub protocol: Option<String>,
     /// Whether it takes new connections.
     pub serving: bool,
+    /// Whether it does so only because too few instances of its app are known to work; see [`pool`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub doubtful: bool,
     /// The labels of the port.
     pub labels: BTreeMap<String, String>,
     /// The id of its task.
@@ -130,6 +133,15 @@ impl Endpoint {
             None => name.parse() == Ok(self.port_index),
         }
     }
+}
+
+/// The servers of a service or VIP that several apps may share, given with whether each is doubtful. The doubtful count only
+/// while they outnumber the others, as within one app.
+pub fn pool<T>(servers: impl IntoIterator<Item = (T, bool)>) -> Vec<T> {
+    let servers = Vec::from_iter(servers);
+    let uses_doubtful = 2 * servers.iter().filter(|it| it.1).count() > servers.len();
+    let used = servers.into_iter().filter(|it| uses_doubtful || !it.1);
+    used.map(|it| it.0).collect()
 }
 
 /// The names and routes of an app, without those that are in conflict.
@@ -200,6 +212,9 @@ pub struct StablePort {
     pub role: String,
     /// The ports of apps that it leads to.
     pub backends: Vec<AppPort>,
+    /// By app and then by [`Endpoint::config`], the port of the instances that have the VIP at another one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_ports: BTreeMap<String, BTreeMap<String, String>>,
     /// The virtual address that leads to it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vip: Option<Vip>,

@@ -241,6 +241,10 @@ fn add_app_routes(api: &mut RouteTable) {
     .writes(|request| Ok(Request::Promote(request.app_id()?)))
     .query::<bool>("force", "Also if the canaries do not serve.")
     .accepts_keep_traffic()
+    .query::<bool>(
+        "warnings",
+        "Also return the traffic that it cuts off, and the labels without effect.",
+    )
     .query::<u32>("ifVersion", "Only if the newest version has this number.")
     .returns::<DeploymentResult<'_>>(200)
     .accepts_dry_run();

@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn a_restore_keeps_ports_and_passwords_and_trusts_no_port_of_its_backup() {
-        assert_seeds_hold(Profile::Discovery, &[1_231, 1_751, 1_890, 1_996]);
+        assert_seeds_hold(Profile::Discovery, &[1_231, 1_751, 1_890, 1_996, 20_109]);
     }
 
     #[test]

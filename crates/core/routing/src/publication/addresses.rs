@@ -68,23 +68,6 @@ impl Publication {
         })
     }
 
-    /// The first route of `earlier` whose requests still arrive, with less that keeps clients out, as a phrase.
-    #[must_use]
-    pub fn first_opened_route(&self, earlier: &Self) -> Option<String> {
-        let mut guarded = earlier.routers.iter().filter(|it| it.n_guards > 0);
-        let opened = guarded.find(|old| {
-            let on_same_hosts = self
-                .routers
-                .iter()
-                .filter(|it| !it.hosts().is_disjoint(&old.hosts()));
-            let n_guards = self.successors(old).map(|it| it.n_guards).max();
-            n_guards
-                .or_else(|| on_same_hosts.map(|it| it.n_guards).max())
-                .is_some_and(|n| n < old.n_guards)
-        })?;
-        Some(format!("the {opened}"))
-    }
-
     /// Its routers with the name or the rule of `old`.
     fn successors(&self, old: &AcceptedRouter) -> impl Iterator<Item = &AcceptedRouter> {
         self.routers
@@ -101,7 +84,7 @@ impl Publication {
 }
 
 impl AcceptedRouter {
-    fn hosts(&self) -> BTreeSet<String> {
+    pub(super) fn hosts(&self) -> BTreeSet<String> {
         let rule = self
             .rule
             .iter()

@@ -1,4 +1,4 @@
-//! The port and scheme with which a published service calls the instances of another configuration of its app.
+//! The port and scheme with which a published service or VIP calls the instances of another configuration of its app.
 
 use regency_api::endpoints::{ConfigBackend, RouteBackend};
 use serde_json::Value;
@@ -22,6 +22,14 @@ impl NameRegistry {
         let Some(published) = self.registered_app(app).map(|it| &it.routing) else {
             return;
         };
+        for vip in &publication.vips {
+            let mut own_vips = own.into_iter().flat_map(|it| it.vips.keys());
+            let same = own_vips.find(|it| it.host == vip.host && it.port == vip.port);
+            if let Some(moved) = same.filter(|it| *it != vip) {
+                let ports = publication.other_vip_ports.entry(vip.clone()).or_default();
+                ports.insert(config.to_owned(), moved.port_name.clone());
+            }
+        }
         for route in &mut publication.routes {
             let mut objects = published.objects.iter();
             if let Some(backend) = &mut route.backend

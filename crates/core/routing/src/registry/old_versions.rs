@@ -47,11 +47,17 @@ impl NameRegistry {
     /// those of an app that `is_idle`, which may have been removed since it was stored, and after those of any other.
     #[must_use]
     pub fn with_reported(&self, reported: &Self, is_idle: impl Fn(&str) -> bool) -> Self {
-        let mut in_force = self.clone();
-        for app in reported.apps.values() {
-            let withheld = self.names_withheld_from(app, &app.owner);
-            in_force.replace(app, &app.owner, app.ranks().chain(withheld).collect());
-        }
+        let with_each = |base: &Self| {
+            let mut registry = base.clone();
+            for app in reported.apps.values() {
+                let withheld = base.names_withheld_from(app, &app.owner);
+                registry.replace(app, &app.owner, app.ranks().chain(withheld).collect());
+            }
+            registry
+        };
+        // The second round gives out the stored names that the first has shown to be given up.
+        let granted = with_each(&with_each(self));
+        let mut in_force = granted.clone();
         let shared = reported
             .app_counts
             .keys()
@@ -63,7 +69,7 @@ impl NameRegistry {
             .map(|id| &self.apps[id]);
         for app in idle.chain(reported.apps.values()) {
             let mut entries = in_force.entries_to_withhold(&app.id, &app.owner, &app.routing);
-            entries.extend(self.names_withheld_from(app, &app.owner));
+            entries.extend(granted.names_withheld_from(app, &app.owner));
             in_force.replace(app, &app.owner, entries);
         }
         in_force

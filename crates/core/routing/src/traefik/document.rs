@@ -7,7 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use regency_api::endpoints::{ConfigBackend, Endpoint, PublishedApp, RouteBackend, RouteObject};
+use regency_api::endpoints::{
+    ConfigBackend, Endpoint, PublishedApp, RouteBackend, RouteObject, pool,
+};
 use serde_json::{Map, Value, json};
 
 use super::key::{ObjectKey, ObjectKind, Protocol};
@@ -18,8 +20,8 @@ use super::stand_in::STAND_IN_SUFFIX;
 #[derive(Default)]
 struct MergedObject {
     settings: Map<String, Value>,
-    /// By URL or address.
-    servers: BTreeMap<String, Value>,
+    /// By URL or address, each with whether it is doubtful.
+    servers: BTreeMap<String, (Value, bool)>,
     /// Whether a server expects another health check than that of the settings.
     has_mixed_health_checks: bool,
 }
@@ -40,7 +42,10 @@ pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
     let mut document = json!({});
     for ((key, mut object), name) in objects.into_iter().zip(names) {
         if let Some(Value::Object(balancer)) = object.settings.get_mut("loadBalancer") {
-            balancer.insert("servers".to_owned(), object.servers.into_values().collect());
+            balancer.insert(
+                "servers".to_owned(),
+                pool(object.servers.into_values()).into(),
+            );
             if object.has_mixed_health_checks {
                 balancer.remove("healthCheck");
             }
@@ -116,12 +121,13 @@ impl MergedObject {
         self.settings.append(&mut settings);
         // A fixed URL is a server in itself, whatever instances the app has.
         if let Some(url) = template["url"].as_str() {
-            self.servers.insert(url.to_owned(), template.clone());
+            self.servers
+                .insert(url.to_owned(), (template.clone(), false));
         }
         let Some(backend) = &route.backend else {
             return;
         };
-        for (address, own) in serving_addresses(protocol, backend, endpoints) {
+        for (address, own, is_doubtful) in serving_addresses(protocol, backend, endpoints) {
             self.has_mixed_health_checks |= own.is_some_and(|it| it.has_other_health_check);
             let (field, target) = match own.map_or(&backend.scheme, |it| &it.scheme) {
                 Some(scheme) => ("url", format!("{scheme}://{address}")),
@@ -129,18 +135,18 @@ impl MergedObject {
             };
             let mut server = template.clone();
             server[field] = target.as_str().into();
-            self.servers.insert(target, server);
+            self.servers.insert(target, (server, is_doubtful));
         }
     }
 }
 
 /// The addresses of the backend's port at all tasks that take traffic, each with the backend of its own configuration if
-/// that differs. Otherwise the port is found by its name, or by its index in a task that has no port of that name.
+/// that differs, and whether it is doubtful. Otherwise the port is found by its name, or by its index in a task that has no port of that name.
 fn serving_addresses<'a>(
     protocol: Protocol,
     backend: &'a RouteBackend,
     endpoints: &[&Endpoint],
-) -> Vec<(SocketAddr, Option<&'a ConfigBackend>)> {
+) -> Vec<(SocketAddr, Option<&'a ConfigBackend>, bool)> {
     let own_backend = |endpoint: &Endpoint| backend.configs.get(endpoint.config.as_ref()?);
     let tasks_with_name: BTreeSet<&str> = endpoints
         .iter()
@@ -167,7 +173,7 @@ fn serving_addresses<'a>(
         })
         .filter_map(|endpoint| {
             let address = SocketAddr::new(endpoint.address?, endpoint.port?);
-            Some((address, own_backend(endpoint)))
+            Some((address, own_backend(endpoint), endpoint.doubtful))
         })
         .collect()
 }

@@ -193,6 +193,13 @@ fn record_end(service: &mut Service, ended: &Arc<Instance>) {
         };
         service.use_order.note_end(ended, still_has_volumes);
     }
+    let is_newer = service
+        .last_adopted
+        .as_ref()
+        .is_none_or(|it| it.version() <= ended.version());
+    if ended.task.is_adopted() && !ended.labels.is_canary && is_newer {
+        service.last_adopted = Some(Arc::clone(ended));
+    }
     // Users see the last failure whatever its cause, even if the instance was lost with its agent.
     if ended.has_failed() {
         service.last_failure = Some(Arc::clone(ended));

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use prost::Message as _;
+use regency_routing::Publication;
 use regency_wire::upstreams::{self, BoundUpstream, BoundUpstreams};
 use regency_wire::v1::TaskInfo;
 use regency_workload::framework::JOBS;
@@ -84,20 +85,27 @@ impl Catalog {
         if !has_other_names || !published.is_none_or(|it| is_visible(it, rights)) {
             return losses;
         }
-        losses.extend(
-            newest
-                .into_iter()
-                .flat_map(|it| self.lost_names(before, old, it, rights)),
-        );
+        losses.extend(match newest {
+            Some(newest) => self.lost_names(before, old, newest, rights),
+            None => {
+                let earlier = before.publication_in_force(old, rights.has_acls());
+                Vec::from_iter(
+                    self.opened_route([&earlier, &Publication::default()])
+                        .map(Loss::warning),
+                )
+            }
+        });
         let dependents = before.names.dependents(app.as_str());
         losses.extend(dependents.filter_map(|id| {
             let id = PathId::new(id).ok()?;
             let (_, newest) = self.app(&id, rights).ok()?;
+            // An app that changes too reports its own warnings.
+            let is_unchanged = before.service(&id)?.published_version()?.config == newest.config;
             let lost = self.lost_names(before, before.service(&id)?, newest, rights);
-            let mistake = lost.into_iter().find(|it| it.is_mistake)?;
+            let loss = lost.into_iter().find(|it| it.is_mistake || is_unchanged)?;
             Some(Loss {
-                text: format!("it is needed by {id}: {}", mistake.text),
-                ..mistake
+                text: format!("it is needed by {id}: {}", loss.text),
+                ..loss
             })
         }));
         losses
@@ -144,15 +152,20 @@ impl Catalog {
         let of_role = (has_other_role && !later.vips.is_empty()).then(|| {
             "its role changes, so its VIPs lead only to new instances, and named ones may get other addresses".to_owned()
         });
-        let of_guards = later.first_opened_route(&earlier).map(|route| {
-            format!("it no longer has a middleware that protects {route}, so anyone may reach that")
-        });
+        let of_guards = self.opened_route([&earlier, &later]);
         of_addresses
             .into_iter()
             .chain(of_guards)
             .chain(of_role)
             .map(Loss::warning)
             .collect()
+    }
+
+    fn opened_route(&self, publications: [&Publication; 2]) -> Option<String> {
+        let route = self.names.first_opened_route(publications)?;
+        Some(format!(
+            "it no longer has a middleware that protects {route}, so anyone may reach that"
+        ))
     }
 
     /// The upstreams of running callers that lead to instances of `old`, and will not lead to those of `newest`.
@@ -164,8 +177,10 @@ impl Catalog {
     ) -> Vec<Loss> {
         let id = &old.id;
         let Some(newest) = newest.filter(|it| !it.app.is_suspended()) else {
-            let runs = old.instances.values().any(|it| it.is_active());
-            let callers = runs.then(|| self.callers(id)).unwrap_or_default();
+            if !old.instances.values().any(|it| it.is_active()) {
+                return Vec::new();
+            }
+            let callers = self.callers(id);
             let caller = callers.iter().find(|it| self.keeps_calling(it));
             return Vec::from_iter(
                 caller

@@ -200,7 +200,7 @@ impl Catalog {
                 ),
                 (None, None) => return Publication::default(),
             };
-        if !publication.routes.is_empty() {
+        if !publication.routes.is_empty() || !publication.vips.is_empty() {
             for other in service
                 .instances
                 .by_config

@@ -27,22 +27,34 @@ impl Service {
         let Some(newest) = self.definition() else {
             return self.leading_instance(self.orphans());
         };
-        self.other_configs()
-            .next()
-            .filter(|_| self.instances.n_adopted > 0)?;
+        let last_ended = self
+            .last_adopted
+            .as_deref()
+            .filter(|_| self.backup_contradiction().is_some());
+        if last_ended.is_none()
+            && (self.instances.n_adopted == 0 || self.other_configs().next().is_none())
+        {
+            return None;
+        }
         let all = self.instances.values().map(AsRef::as_ref);
-        let own = all.filter(|it| it.is_active() && self.is_own_instance(newest, it));
+        let own = all.filter(|it| self.is_own_instance(newest, it));
         let Some(backup) = self.version_under_review() else {
-            return self.leading_instance(own.filter(|it| self.keeps_labels_of(it, newest)));
+            return self.leading_instance(
+                own.filter(|it| it.is_active() && self.keeps_labels_of(it, newest)),
+            );
         };
-        let instance = self.leading_instance(own)?;
+        // Nothing replaces the instances of a held app, and its paths must stay closed when they end.
+        let instance = self.leading_instance(own.chain(last_ended))?;
         // The candidate of the backup has passed its gates since, if nothing else is left.
         let has_taken_over = || {
             instance.runs_config_of(newest)
                 && self.traffic_by_config(newest.config) == [true, false]
         };
-        let is_later =
-            (instance.version() > backup && !instance.runs_config_of(newest)) || has_taken_over();
+        // A backup that was taken during a hold may have later versions, by scaling.
+        let is_held_for_it = self.backup_contradiction().is_some()
+            && self.versions().all(|it| !instance.runs_config_of(it));
+        let is_newer = instance.version() > backup && !instance.runs_config_of(newest);
+        let is_later = is_newer || is_held_for_it || has_taken_over();
         let is_published = self
             .published_version()
             .is_some_and(|it| instance.runs_config_of(it));
@@ -59,6 +71,7 @@ impl Service {
         instances.max_by_key(|it| {
             (
                 self.takes_traffic(it),
+                it.is_active(),
                 promoted.contains(&it.config()),
                 it.version(),
                 it.task.generation,

@@ -138,7 +138,7 @@ impl Transition<'_> {
     }
 
     /// The published routes stay until the last gate is passed and an instance of the candidate serves, or no other
-    /// takes traffic. Then they change for good: a path must not lose its new password because that instance crashes.
+    /// takes traffic or is kept running. Then they change for good: a path must not lose its new password because that instance crashes.
     fn published(
         &self,
         candidate: &Candidate,
@@ -150,7 +150,7 @@ impl Transition<'_> {
         let is_awaited = || {
             let [_, has_other_traffic] = service.traffic_by_config(config);
             // Until the agents of a restored cluster have reported, it is not known what serves.
-            has_other_traffic
+            (has_other_traffic || candidate.fallback.is_some_and(|it| it.has_served))
                 && !service.has_serving_instance_of(config)
                 && !awaits_agents(&self.catalog.state)
         };

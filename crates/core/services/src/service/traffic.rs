@@ -36,6 +36,12 @@ impl Service {
         }
     }
 
+    /// Whether an instance gets connections although it is doubtful.
+    #[must_use]
+    pub fn is_doubtful_in_use(&self, instance: &Instance) -> bool {
+        self.traffic_state(instance) != TrafficState::Serving && self.takes_traffic(instance)
+    }
+
     /// The instances that get new connections, including unreachable ones.
     pub fn instances_in_traffic(&self) -> impl Iterator<Item = &Arc<Instance>> {
         self.instances.values().filter(|it| self.takes_traffic(it))

@@ -525,3 +525,123 @@ fn a_removal_or_suspension_names_those_who_need_the_app() {
         );
     }
 }
+
+#[test]
+fn a_doubtful_app_leaves_a_shared_service_to_those_that_serve() {
+    let shared = "services.shop.loadbalancer.server.port=index:0";
+    let mut cluster = running(&[routed("web", shared), routed("canary", shared)]);
+    let status = TaskStatus {
+        healthy: Some(false),
+        message: Some(RELAPSE_SUFFIX.to_owned()),
+        ..TaskStatus::default()
+    };
+    for (name, n_servers) in [("canary", 1), ("web", 2)] {
+        cluster.report_status(&cluster.tasks(name)[0], TaskState::Running, &status);
+        let servers =
+            document(&cluster, false)["services"]["shop"]["loadBalancer"]["servers"].take();
+        assert_eq!(servers.as_array().unwrap().len(), n_servers);
+    }
+}
+
+#[test]
+fn a_vip_that_moves_to_another_port_stays_at_that_of_old_instances() {
+    let vip = json!({"labels": {"VIP_0": "/web:80"}});
+    let version =
+        |ports| app(json!({"id": "web", "portDefinitions": ports, "canary": {"instances": 1}}));
+    let mut cluster = running(&[version(json!([vip, {}]))]);
+    apply(&mut cluster, &[version(json!([{}, vip]))]);
+    let list = super::discovery::published(&mut cluster);
+    let canary = cluster
+        .catalog
+        .instance(&cluster.tasks("web")[1].key.task)
+        .unwrap();
+    let port = &list.stable_ports[0];
+    assert_eq!(port.backends[0].port_name, "0");
+    assert_eq!(
+        port.other_ports["/web"],
+        [(canary.config().to_string(), "1".to_owned())].into()
+    );
+}
+
+#[test]
+fn the_crash_of_the_last_old_instance_gives_a_stuck_version_no_route() {
+    let mut cluster = running(&[routed("web", HOST)]);
+    apply(
+        &mut cluster,
+        &[with(routed("web", PASSWORD), "cpus", json!(64))],
+    );
+    cluster.report(&cluster.tasks("web")[0], TaskState::Failed, None);
+    cluster.pass(60_000);
+    assert_eq!(routers(&cluster), ["web"]);
+}
+
+#[test]
+fn a_path_that_opens_is_warned_of_whichever_app_serves_it() {
+    let other_guard =
+        "routers.staff.rule=Host(`shop`) && Path(`/staff`); routers.staff.middlewares=staff";
+    let guard = |labels: &str| routed("guard", labels);
+    let replace = |apps: &[Value]| Request::UpdateApps(json!(apps), UpdateMode::Replace);
+    let only_middleware = "middlewares.staff.basicauth.users=a:b";
+    let user = routed("user", other_guard);
+    for (request, opened) in [
+        (Request::DeleteApp(id("guard")), Some("/admin")),
+        (replace(&[guard(only_middleware)]), Some("/admin")),
+        (
+            replace(&[guard(&PASSWORD.replace("/admin", "/admin2"))]),
+            Some("/admin"),
+        ),
+        (
+            replace(&[guard(
+                &PASSWORD.replace("basicauth.users=a:b", "compress=true"),
+            )]),
+            Some("/staff"),
+        ),
+        (
+            replace(&[guard(""), routed("web", &format!("{HOST}; {PASSWORD}"))]),
+            None,
+        ),
+    ] {
+        let mut cluster = running(&[routed("web", HOST), guard(PASSWORD), user.clone()]);
+        let warnings = judge(&mut cluster, &request).1;
+        let lines = Vec::from_iter(
+            warnings
+                .lines()
+                .filter(|it| it.contains("anyone may reach")),
+        );
+        assert_eq!(lines.is_empty(), opened.is_none(), "{warnings}");
+        assert!(
+            lines.concat().contains(opened.unwrap_or_default()),
+            "{warnings}"
+        );
+    }
+}
+
+#[test]
+fn a_held_app_keeps_its_path_closed_when_its_instances_have_ended() {
+    let mut cluster = restored(&[routed("web", HOST)], &[routed("web", PASSWORD)]);
+    cluster.report(&cluster.tasks("web")[0], TaskState::Failed, None);
+    cluster.pass(60_000);
+    assert_eq!(
+        (cluster.state.tasks().count(), routers(&cluster)),
+        (0, vec!["admin".to_owned()])
+    );
+}
+
+#[test]
+fn a_host_that_changed_its_team_after_the_backup_stays_with_the_new_one() {
+    let mut cluster = running(&[routed("web", HOST)]);
+    let backup = cluster.state.clone();
+    for app in [
+        routed("web", ""),
+        with(
+            routed("rival", "routers.rival.rule=Host(`shop`)"),
+            "role",
+            json!("bank"),
+        ),
+    ] {
+        apply(&mut cluster, &[app]);
+        cluster.settle();
+    }
+    restore_backup(&mut cluster, backup, |_| {});
+    assert_eq!(routers(&cluster), ["rival"]);
+}

@@ -22,7 +22,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use regency_api::endpoints::StablePort;
+use regency_api::endpoints::{StablePort, pool};
 use regency_forwarder::PortTarget;
 use serde::ser::{Serialize, SerializeMap as _, Serializer};
 
@@ -66,21 +66,34 @@ impl Table {
 
     fn port_target(&self, port: &StablePort) -> PortTarget {
         let endpoints = port.backends.iter().flat_map(|backend| {
-            self.tasks
-                .by_app
-                .get(&backend.app)
-                .iter()
+            let tasks = self.tasks.by_app.get(&backend.app).iter();
+            tasks
                 .filter(|task| task.spec.role == port.role)
-                .flat_map(|task| &task.endpoints)
-                .filter(|endpoint| endpoint.is_port(&backend.port_name))
+                .flat_map(|task| {
+                    let other_port = || {
+                        port.other_ports
+                            .get(&backend.app)?
+                            .get(task.spec.config.as_ref()?)
+                    };
+                    let name = other_port().unwrap_or(&backend.port_name);
+                    task.endpoints
+                        .iter()
+                        .filter(|endpoint| endpoint.is_port(name))
+                })
         });
-        let mut backends: Vec<_> = endpoints
+        let mut servers: Vec<_> = endpoints
             .filter(|endpoint| endpoint.serving)
             .filter(|endpoint| matches!(endpoint.spec.protocol.as_deref(), None | Some("tcp")))
-            .filter_map(|endpoint| Some(SocketAddr::new(endpoint.address?, endpoint.port?)))
+            .filter_map(|endpoint| {
+                Some((
+                    SocketAddr::new(endpoint.address?, endpoint.port?),
+                    endpoint.doubtful,
+                ))
+            })
             .collect();
-        backends.sort_unstable();
-        backends.dedup();
+        servers.sort_unstable();
+        servers.dedup();
+        let backends = pool(servers);
         PortTarget {
             // A copy has no spare capacity; mimalloc would keep up to half after `shrink_to_fit`.
             backends: backends.clone(),

@@ -42,6 +42,7 @@ pub(crate) struct TaskEndpoint {
     pub(crate) address: Option<IpAddr>,
     pub(crate) port: Option<u16>,
     pub(crate) serving: bool,
+    pub(crate) doubtful: bool,
 }
 
 /// The fields of a port that the instances of an app share.
@@ -106,6 +107,7 @@ impl Task {
             port: endpoint.port,
             protocol: endpoint.spec.protocol.clone(),
             serving: endpoint.serving,
+            doubtful: endpoint.doubtful,
             labels: endpoint.spec.labels.clone(),
             task: self.id.to_string(),
             name: self.spec.name.clone(),
@@ -131,6 +133,7 @@ impl TaskEndpoint {
             address: endpoint.address,
             port: endpoint.port,
             serving: endpoint.serving,
+            doubtful: endpoint.doubtful,
         }
     }
 

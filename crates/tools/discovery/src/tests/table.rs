@@ -115,9 +115,43 @@ fn a_stable_port_leads_only_to_serving_tcp_endpoints_of_its_role_and_name() {
         role: "shop".into(),
         backends,
         vip: None,
+        ..StablePort::default()
     });
     assert_eq!(
         table(&list).port_targets()[&21000].backends,
         ["127.0.1.1:31000".parse().unwrap()]
+    );
+}
+
+#[test]
+fn a_vip_pools_the_ports_of_each_configuration_without_a_doubtful_minority() {
+    let of = |app: &str, port: &str, number| Endpoint {
+        app: Some(app.into()),
+        config: Some(port.into()),
+        port_name: Some(port.into()),
+        doubtful: app == "/sick",
+        ..endpoint(&format!("task{number}"), number)
+    };
+    let mut list = list(1);
+    list.endpoints = vec![
+        of("/db", "pg", 1),
+        of("/db", "old", 2),
+        of("/sick", "pg", 3),
+    ];
+    let backends = ["/db", "/sick"].map(|app| AppPort {
+        app: app.into(),
+        port_name: "pg".into(),
+    });
+    list.stable_ports.push(StablePort {
+        port: 21000,
+        role: "shop".into(),
+        backends: backends.into(),
+        other_ports: [("/db".into(), [("old".into(), "old".into())].into())].into(),
+        vip: None,
+    });
+    let target = table(&list).port_targets().remove(&21000).unwrap();
+    assert_eq!(
+        Vec::from_iter(target.backends.iter().map(|it| it.port())),
+        [1, 2]
     );
 }

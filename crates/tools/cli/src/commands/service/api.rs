@@ -17,7 +17,7 @@ use regency_services::view::bodies::{
     DeploymentAction, DeploymentResult, DeploymentStatus, DeploymentStep,
 };
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::app::App;
@@ -197,10 +197,10 @@ impl MarathonClient {
         Ok(())
     }
 
-    /// Ends the canary of the version that was read.
-    pub(super) async fn promote(&self, app: &App, force: bool) -> anyhow::Result<()> {
+    /// Ends the canary of the version that was read, and returns the warnings.
+    pub(super) async fn promote(&self, app: &App, force: bool) -> anyhow::Result<Vec<String>> {
         let mut path = format!(
-            "/regency/promote{}?force={force}&keepTraffic={}",
+            "/regency/promote{}?warnings=true&force={force}&keepTraffic={}",
             app.id, !force
         );
         let version_parameter = app
@@ -208,8 +208,10 @@ impl MarathonClient {
             .version_number
             .map(|it| format!("&ifVersion={it}"));
         path.push_str(&version_parameter.unwrap_or_default());
-        request::send::<IgnoredAny>(&self.0, Method::POST, &path, None).await?;
-        Ok(())
+        let response: Value = request::send(&self.0, Method::POST, &path, None).await?;
+        let result =
+            DeploymentResult::deserialize(response).context("the response names no deployment")?;
+        Ok(result.warnings.unwrap_or_default())
     }
 
     /// Sends a change. If a deployment in progress blocks it, the error names that deployment and the remedies.

@@ -98,14 +98,8 @@ pub(super) async fn promote(
         "{} is not promoted: no upgrade of it is at a canary",
         app.id
     );
-    api.promote(&app, flags.force).await?;
-    // Read again, since some warnings hold only until the promotion.
-    let promoted = api
-        .app(id)
-        .await
-        .with_context(|| format!("{} is promoted, but its status cannot be read", app.id))?;
-    for warning in &promoted.condition.warnings {
-        print_warning(&format!("{}: {warning}", app.id))?;
+    for warning in api.promote(&app, flags.force).await? {
+        print_warning(&warning)?;
     }
     let Some(deployment) = app.deployments.first() else {
         return print(if flags.common.json {
