@@ -153,9 +153,8 @@ def restore(shop: Shop, load: Load) -> None:
             cluster.stop(f"m{node}")
             shutil.rmtree(cluster.data_dir(node))
         first, *others = MASTERS
-        cluster.regency(
-            "snapshot", "restore", "backup", f"--data-dir={cluster.data_dir(first)}", f"--member={cluster.member(first)}"
-        )
+        flags = [f"--data-dir={cluster.data_dir(first)}", f"--member={cluster.member(first)}"]
+        cluster.regency("snapshot", "restore", "backup", *flags)
         cluster.start_member(first, [first])
         eventually(is_followed, 90)
         for node in others:
