@@ -226,19 +226,18 @@ impl TrafficChecker {
             }
             return Ok(());
         }
-        let mut reached = route
-            .targets
-            .iter()
-            .filter_map(|it| it.process?.app())
-            .peekable();
-        if !self.protected.contains(&app) || reached.peek().is_none() {
+        let reached = Vec::from_iter(route.targets.iter().filter_map(|it| it.process));
+        if !self.protected.contains(&app) || reached.is_empty() {
             return Ok(());
         }
-        // After a restore, the owner's last order is known only from the instances.
-        let is_lost = self.restored.contains(&app) && !reached.all(|it| it.has_password());
+        // After a restore, the owner's last order is known only from the instances that have outlived it.
+        let has_password = |it: &&Process| it.app().is_some_and(|it| it.has_password());
+        let is_shown = reached.iter().all(has_password)
+            && reached.iter().any(|it| it.started <= world.last_restore);
+        let is_lost = self.restored.contains(&app) && !is_shown;
         if world.exempt_if(
             is_lost,
-            "W10: a password that a serving instance of a restored app lacks",
+            "W10: a password that the instances of a restored app do not show",
         ) {
             self.protected.remove(&app);
         }
