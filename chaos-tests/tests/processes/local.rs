@@ -78,33 +78,33 @@ async fn masters_agents_and_their_tasks_end_when_regency_local_is_killed() {
 
 #[tokio::test]
 async fn leaders_are_killed_and_nothing_is_lost() {
-    let flags = ["--timing=lan", "--kill-leader-every", "4s"];
-    let mut cluster = Cluster::start_local_heavy(&flags).await;
-    for n in 1..=2 {
-        until_true("a failover", || count(&cluster, "failover") >= n).await;
-    }
+    // Ctrl-C would not wait for the open tasks, so a run has a length. A busy machine needs a longer one for two failovers.
+    for length in ["14s", "28s", "42s"] {
+        let flags = ["--timing=lan", "--kill-leader-every=4s", "--for", length];
+        let mut cluster = Cluster::start_local_heavy(&flags).await;
+        let status = cluster.ended().await;
 
-    let status = cluster.interrupt().await;
-
-    let summary = read_summary(&cluster).await;
-    assert!(status.success(), "{status}: {summary:#}");
-    let failovers = summary["failovers"].as_array().expect("a list");
-    assert!(failovers.len() >= 2, "{summary:#}");
-    // The interruption may have cut a third one short.
-    for failover in &failovers[..2] {
-        for step in [
-            "detection_ms",
-            "election_ms",
-            "first_commit_ms",
-            "first_offer_ms",
-        ] {
-            assert!(failover[step].is_u64(), "{step} of {failover:#}");
+        let summary = read_summary(&cluster).await;
+        assert!(status.success(), "{status}: {summary:#}");
+        let demo = &summary["demo"];
+        assert_eq!(demo["launched"], demo["finished"], "{demo:#}");
+        assert_eq!(demo["run_twice"], 0, "{demo:#}");
+        let failovers = summary["failovers"].as_array().expect("a list");
+        for failover in failovers {
+            for step in [
+                "detection_ms",
+                "election_ms",
+                "first_commit_ms",
+                "first_offer_ms",
+            ] {
+                assert!(failover[step].is_u64(), "{step} of {failover:#}");
+            }
+        }
+        if failovers.len() >= 2 && demo["launched"].as_u64() > Some(10) {
+            return;
         }
     }
-    let demo = &summary["demo"];
-    assert!(demo["launched"].as_u64() > Some(10), "{demo:#}");
-    assert_eq!(demo["launched"], demo["finished"], "{demo:#}");
-    assert_eq!(demo["run_twice"], 0, "{demo:#}");
+    panic!("no run had two failovers and over ten tasks");
 }
 
 #[tokio::test]
