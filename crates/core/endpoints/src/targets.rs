@@ -7,8 +7,9 @@ use regency_api::targets::{Target, TargetLabels};
 use regency_services::Catalog;
 use regency_state::model::Task;
 use regency_types::TaskState;
+use regency_wire::labels::label_map;
 
-use crate::task::{endpoints, label_map, task_info};
+use crate::task::{endpoints, task_info};
 
 /// Longer labels, such as templates for a load balancer, are of no use for relabelling.
 const LABEL_BYTES_MAX: usize = 512;

@@ -3,7 +3,6 @@
 //! An *endpoint* is one port of a task, with the address at which it is reached. It is *serving* if it should
 //! get traffic. An *instance* is a task of an app of the built-in services framework.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use prost::Message as _;
@@ -12,6 +11,7 @@ use regency_resources::Value;
 use regency_services::Catalog;
 use regency_state::model::Task;
 use regency_types::TaskState;
+use regency_wire::labels::label_map;
 use regency_wire::v1::{self, TaskInfo, TaskStatus};
 use regency_workload::framework::SERVICES;
 use regency_workload::offers::ip_address;
@@ -73,13 +73,6 @@ pub(crate) fn endpoints(catalog: &Catalog, task: &Task) -> Vec<Endpoint> {
 /// launched.
 pub(crate) fn task_info(task: &Task) -> TaskInfo {
     TaskInfo::decode(task.info.clone()).unwrap_or_default()
-}
-
-pub(crate) fn label_map(labels: Option<&v1::Labels>) -> BTreeMap<String, String> {
-    let labels = labels.into_iter().flat_map(|list| &list.labels);
-    labels
-        .map(|label| (label.key.clone(), label.value().to_owned()))
-        .collect()
 }
 
 /// The fields that all endpoints of a task share.

@@ -21,7 +21,7 @@ mod vip;
 pub use app::{AppRouting, LabelledApp, has_same_route_labels, is_route_label};
 pub use dns::to_dns_label;
 pub use port::LabelledPort;
-pub use publication::Publication;
+pub use publication::{GuardingVersion, Publication};
 pub use registry::{NameOwner, NameRegistry};
 pub use traefik::document::traefik_document;
 pub use vip::{VipHost, VipLabel};

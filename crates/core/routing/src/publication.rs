@@ -9,12 +9,14 @@ mod addresses;
 mod checks;
 mod configurations;
 mod guards;
+mod kept_guards;
 
 use std::collections::BTreeMap;
 
 use regency_api::endpoints::RouteObject;
 
 use self::checks::ObjectChecker;
+pub use self::kept_guards::GuardingVersion;
 use crate::app::name_in_traefik;
 use crate::claim::Claim;
 use crate::label::limit_messages;
@@ -46,6 +48,7 @@ struct AcceptedRouter {
     key: ObjectKey,
     /// A UDP router has none.
     rule: Option<String>,
+    priority: i64,
     n_middlewares: usize,
     /// Those of its middlewares that keep clients out, or may, since Traefik's files define them.
     n_guards: usize,
@@ -138,14 +141,7 @@ impl NameRegistry {
                             .routes
                             .extend(accepted_route(app, key, settings_app, problems));
                         if key.kind == ObjectKind::Router {
-                            publication.routers.push(AcceptedRouter {
-                                key: key.clone(),
-                                n_guards: self.n_guards(object),
-                                rule: object.settings["rule"].as_str().map(str::to_owned),
-                                n_middlewares: object.settings["middlewares"]
-                                    .as_array()
-                                    .map_or(0, Vec::len),
-                            });
+                            publication.routers.push(self.router_summary(key, object));
                             is_router_served.push(
                                 object.shares_requests_with(&settings_app.routing.objects[key]),
                             );

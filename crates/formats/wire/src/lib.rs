@@ -28,6 +28,7 @@ pub mod flags;
 pub mod footprint;
 mod ids;
 pub mod json;
+pub mod labels;
 pub mod legacy;
 pub mod members;
 mod message;

@@ -363,6 +363,11 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_loses_no_promoted_password_and_no_traffic_to_a_warm_up() {
+        assert_seeds_hold(Profile::Applications, &[63_690, 65_970]);
+    }
+
+    #[test]
     fn the_published_version_comes_to_rest_after_a_restore() {
         assert_seeds_hold(Profile::Applications, &[10_118]);
         assert_seeds_hold(Profile::Together, &[10_781]);

@@ -1,5 +1,6 @@
 //! A simulated client, which follows the published names, stable ports and routes to the processes of the machines.
 
+use std::cmp::Reverse;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use prost::Message as _;
@@ -8,7 +9,7 @@ use regency_routing::traefik_document;
 use regency_wire::v1::TaskInfo;
 use serde_json::Value;
 
-use super::definitions::AppName;
+use super::definitions::{AppName, AppSpec};
 use super::machine::{Machine, Process};
 use super::world::World;
 
@@ -24,6 +25,8 @@ pub(super) struct Target<'a> {
 /// What a proxy does with a request.
 pub(super) struct Route<'a> {
     pub(super) needs_password: bool,
+    /// Whether the router is that of a version whose other routes are not published.
+    pub(super) is_kept: bool,
     pub(super) targets: Vec<Target<'a>>,
 }
 
@@ -82,36 +85,43 @@ impl<'a> Client<'a> {
             .collect()
     }
 
-    /// The routers that match a request, the one with the longest rule first, as in Traefik.
+    /// The routers that match a request, by their priority, which is the length of the rule by default, as in Traefik.
     pub(super) fn routes(&self, host: &str, path: &str) -> Vec<Route<'a>> {
         let http = &self.document["http"];
         let routers = http["routers"]
             .as_object()
             .into_iter()
-            .flat_map(|it| it.values());
+            .flat_map(|it| it.iter());
         let mut matching: Vec<_> = routers
-            .filter_map(|router| {
+            .filter_map(|(name, router)| {
                 let rule = router["rule"].as_str()?;
                 let prefix = rule
                     .split_once("PathPrefix(`")
                     .and_then(|it| it.1.split_once('`'));
                 let matches = rule.contains(&format!("Host(`{host}`)"))
                     && prefix.is_none_or(|it| path.starts_with(it.0));
-                matches.then_some((prefix.is_none(), router))
+                let priority = router["priority"].as_u64().unwrap_or(rule.len() as u64);
+                matches.then_some((Reverse(priority), name, router))
             })
             .collect();
         matching.sort_by_key(|it| it.0);
-        let routes = matching.into_iter().map(|(_, router)| {
+        let routes = matching.into_iter().map(|(_, name, router)| {
             let balancer = &http["services"][router["service"].as_str().unwrap()]["loadBalancer"];
             let servers = balancer["servers"].as_array().into_iter().flatten();
             Route {
                 needs_password: router["middlewares"].is_array(),
+                is_kept: name.contains("~kept"),
                 targets: servers
                     .map(|it| self.request(it["url"].as_str().unwrap(), balancer))
                     .collect(),
             }
         });
         routes.collect()
+    }
+
+    /// Whether the routes of this release are the published ones of its app.
+    pub(super) fn has_routes_of(&self, release: &AppSpec) -> bool {
+        !self.routes(&release.own_host(), "/").is_empty()
     }
 
     fn request(&self, url: &str, balancer: &Value) -> Target<'a> {

@@ -6,6 +6,8 @@ use super::definitions::{AppName, AppSpec, SHUTDOWN_DELAY_SECONDS};
 
 /// The host that two teams want.
 pub(super) const CONTESTED_HOST: &str = "www.example";
+/// Above that of the rule for a whole app, which is longer.
+const PATH_PRIORITY: &str = "100";
 
 impl AppName {
     /// The last part of its id.
@@ -52,6 +54,11 @@ impl AppSpec {
         self.release % 5 >= 2
     }
 
+    /// Whether it takes `/staff` of the host of `Web`, with a password. That path moves between two apps.
+    pub(super) fn guards_staff(&self) -> bool {
+        matches!(self.name, AppName::Web | AppName::Api) && self.release % 7 < 4
+    }
+
     /// Adds its ports, VIP, upstream, routes and shutdown delay.
     pub(super) fn add_discovery_fields(&self, app: &mut Value) {
         let vip = format!("{}:{}", self.name, 80 + self.release % 2);
@@ -91,11 +98,19 @@ impl AppSpec {
                 "routers.@_admin.rule",
                 format!("Host(`{host}`) && PathPrefix(`/admin`)"),
             );
+            label("routers.@_admin.priority", PATH_PRIORITY.to_owned());
             label("routers.@_admin.middlewares", format!("{word}_staff"));
             label(
                 "middlewares.@_staff.basicauth.users",
                 "staff:hash".to_owned(),
             );
+        }
+        if self.guards_staff() {
+            let rule = format!("Host(`{}`) && PathPrefix(`/staff`)", AppName::Web.host());
+            label("routers.@_team.rule", rule);
+            label("routers.@_team.priority", PATH_PRIORITY.to_owned());
+            label("routers.@_team.middlewares", format!("{word}_team"));
+            label("middlewares.@_team.basicauth.users", "team:hash".to_owned());
         }
         if matches!(self.name, AppName::Web | AppName::Billing) {
             label("routers.@_www.rule", format!("Host(`{CONTESTED_HOST}`)"));

@@ -56,6 +56,10 @@ impl TraefikObject {
         self.requirements.iter().flat_map(|it| &it.references)
     }
 
+    pub(crate) fn n_middlewares(&self) -> usize {
+        self.settings["middlewares"].as_array().map_or(0, Vec::len)
+    }
+
     /// Whether two routers have the same rule, or a host in common.
     pub(crate) fn shares_requests_with(&self, other: &Self) -> bool {
         let mut hosts = self.requirements.iter().flat_map(|it| &it.hosts);

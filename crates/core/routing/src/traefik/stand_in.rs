@@ -16,6 +16,11 @@ use super::rule::Rule;
 /// The end of the names of a stand-in's router and service.
 pub(super) const STAND_IN_SUFFIX: &str = "~closed";
 
+/// `number` distinguishes the stand-ins of one app.
+pub(crate) fn stand_in_name(app_name: &str, number: usize) -> String {
+    format!("{app_name}~{number}{STAND_IN_SUFFIX}")
+}
+
 #[derive(Debug)]
 pub(crate) struct StandInRouter {
     /// The fields of the original router that decide which requests it gets.
@@ -75,9 +80,9 @@ impl StandInRouter {
         }
     }
 
-    /// A router, and a service without servers. `number` distinguishes the stand-ins of one app.
+    /// A router, and a service without servers.
     pub(crate) fn routes(&self, app_name: &str, number: usize) -> [RouteObject; 2] {
-        let name = format!("{app_name}~{number}{STAND_IN_SUFFIX}");
+        let name = stand_in_name(app_name, number);
         let mut router = Value::Object(self.settings.clone());
         router["service"] = name.as_str().into();
         [

@@ -26,6 +26,7 @@ fn is_nothing_known_of(service: &Service) -> bool {
         && service.volumes.is_empty()
         && service.ledger.is_empty()
         && service.review.is_none()
+        && service.ended_guard().is_none()
 }
 
 impl Catalog {
@@ -91,6 +92,13 @@ impl Catalog {
             && created.is_none_or(|created| failed.version() < created)
         {
             service.last_failure = None;
+        }
+        if let Some(ended) = &service.last_adopted
+            && service.definition().is_none()
+            && service.review.is_none()
+            && service.was_deleted_after_version_of(ended)
+        {
+            service.last_adopted = None;
         }
         if is_nothing_known_of(service) {
             self.services.remove(id);

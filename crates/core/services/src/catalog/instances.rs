@@ -197,7 +197,8 @@ fn record_end(service: &mut Service, ended: &Arc<Instance>) {
         .last_adopted
         .as_ref()
         .is_none_or(|it| it.version() <= ended.version());
-    if ended.task.is_adopted() && !ended.labels.is_canary && is_newer {
+    let may_be_unpromoted = ended.labels.is_canary && service.definition().is_some();
+    if ended.task.is_adopted() && !may_be_unpromoted && is_newer {
         service.last_adopted = Some(Arc::clone(ended));
     }
     // Users see the last failure whatever its cause, even if the instance was lost with its agent.

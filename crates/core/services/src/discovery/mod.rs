@@ -8,6 +8,7 @@
 //! author of an app gets them as *warnings*, together with advice. Operators get a summary of them as a `Problem`, an
 //! entry in the cluster's status that names a runbook.
 
+mod kept_guards;
 mod losses;
 mod names;
 mod old_version;

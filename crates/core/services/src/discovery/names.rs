@@ -31,6 +31,9 @@ pub(crate) struct NameGrant {
     /// Whether the ACLs let that principal publish *unrestricted* routes, which can reach beyond the hosts and
     /// instances of the app's owner. Without ACLs everyone may.
     pub(crate) may_route_all: bool,
+    /// The rules of its guarded routers that were guarded before, perhaps by another app. They stay so while it waits.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) inherited_guards: BTreeSet<String>,
 }
 
 impl App {
@@ -70,6 +73,10 @@ impl App {
             && self.routing().has_same_vips(&other.routing())
     }
 
+    pub(super) fn has_route_labels_of(&self, other: &Self) -> bool {
+        has_same_route_labels(&self.labels, &other.labels)
+    }
+
     pub(crate) fn name_owner(&self) -> NameOwner {
         NameOwner {
             role: self.role.clone(),
@@ -80,8 +87,16 @@ impl App {
 
 impl Definition {
     /// Whether its routes may reach beyond the hosts and instances of its owner.
-    fn may_route_all(&self, has_acls: bool) -> bool {
+    pub(super) fn may_route_all(&self, has_acls: bool) -> bool {
         !has_acls || self.names.as_ref().is_some_and(|it| it.may_route_all)
+    }
+
+    /// Its grant, without what depends on the progress of rollouts.
+    pub(crate) fn granted_names(&self) -> NameGrant {
+        NameGrant {
+            inherited_guards: BTreeSet::new(),
+            ..self.names.clone().unwrap_or_default()
+        }
     }
 
     /// Enters the names that this version requests in `registry`, along with those that its grant withholds.
@@ -119,6 +134,8 @@ impl Service {
         };
         has_same_configs
             && reported(self) == reported(other)
+            && self.outgoing_configs() == other.outgoing_configs()
+            && self.ended_guard().map(Instance::config) == other.ended_guard().map(Instance::config)
             && self.is_idle_since_restore() == other.is_idle_since_restore()
     }
 
@@ -131,7 +148,8 @@ impl Service {
     pub fn publisher(&self) -> Option<(&str, Option<&str>)> {
         let stored = self.published_version();
         let author = stored.and_then(|it| it.author.as_deref());
-        let reported = self.reported_instance().map(|it| &it.task.role);
+        let reported = self.reported_instance().or_else(|| self.ended_guard());
+        let reported = reported.map(|it| &it.task.role);
         Some((reported.or(stored.map(|it| &it.app.role))?, author))
     }
 
@@ -181,15 +199,20 @@ impl Catalog {
     /// The names, VIPs and routes of an app that are published now, with the port and scheme of each of its configurations.
     #[must_use]
     pub fn publication_in_force(&self, service: &Service, has_acls: bool) -> Publication {
+        let mut publication = self.publication_of_published_version(service, has_acls);
+        self.keep_guards(&mut publication, service, has_acls);
+        publication
+    }
+
+    fn publication_of_published_version(&self, service: &Service, has_acls: bool) -> Publication {
         let registry = self.names_in_force();
         let id = service.id.as_str();
         let (mut publication, config, owner) =
             match (service.reported_instance(), service.published_version()) {
                 (Some(instance), _) => {
-                    let publication = match service.stored_grant(instance) {
-                        Some(grant) => registry.publish(id, !has_acls || grant.may_route_all),
-                        None if has_acls => registry.publish_without_grant(id),
-                        None => registry.publish(id, true),
+                    let publication = match service.route_rights_of(instance, has_acls) {
+                        Some(is_unrestricted) => registry.publish(id, is_unrestricted),
+                        None => registry.publish_without_grant(id),
                     };
                     (publication, instance.config(), instance.name_owner())
                 }

@@ -10,6 +10,7 @@ use prost::Message as _;
 use regency_routing::{
     AppRouting, LabelledApp, LabelledPort, NameOwner, NameRegistry, has_same_route_labels,
 };
+use regency_wire::labels::label_map;
 use regency_wire::v1::{self, TaskInfo};
 
 use super::NameGrant;
@@ -99,7 +100,7 @@ impl Service {
     }
 
     /// The grant of a stored version with the routes and the owner of an instance.
-    pub(super) fn stored_grant(&self, instance: &Instance) -> Option<NameGrant> {
+    fn stored_grant(&self, instance: &Instance) -> Option<NameGrant> {
         let labels = instance.task_labels();
         let owner = instance.name_owner();
         let same = self.versions().find(|it| {
@@ -113,32 +114,36 @@ impl Service {
         Some(same.names.clone().unwrap_or_default())
     }
 
+    /// Whether the routes of an instance are unrestricted; `None` if no stored grant tells.
+    pub(super) fn route_rights_of(&self, instance: &Instance, has_acls: bool) -> Option<bool> {
+        match has_acls {
+            true => self.stored_grant(instance).map(|it| it.may_route_all),
+            false => Some(true),
+        }
+    }
+
+    /// The names that the version of an instance did not get.
+    pub(super) fn withheld_from(&self, instance: &Instance) -> BTreeSet<String> {
+        let label = format!("{LABEL_PREFIX}{WITHHELD_LABEL}");
+        let labelled = instance.task_labels().remove(&label);
+        labelled
+            .and_then(|text| serde_json::from_str(&text).ok())
+            .or_else(|| Some(self.stored_grant(instance)?.withheld))
+            .unwrap_or_default()
+    }
+
     /// Enters the names of its reported instance in `registry`, if it has one.
     pub(super) fn claim_reported_names(&self, registry: &mut NameRegistry) {
         let Some(instance) = self.reported_instance() else {
             return;
         };
-        let labelled = || {
-            let text = instance
-                .task_labels()
-                .remove(&format!("{LABEL_PREFIX}{WITHHELD_LABEL}"))?;
-            serde_json::from_str::<BTreeSet<String>>(&text).ok()
-        };
-        let withheld = labelled().or_else(|| Some(self.stored_grant(instance)?.withheld));
         registry.insert(
             self.id.as_str(),
             instance.name_owner(),
             Arc::new(instance.routing()),
-            withheld.unwrap_or_default(),
+            self.withheld_from(instance),
         );
     }
-}
-
-fn label_map(labels: Option<&v1::Labels>) -> BTreeMap<String, String> {
-    let labels = labels.into_iter().flat_map(|it| &it.labels);
-    labels
-        .map(|it| (it.key.clone(), it.value().to_owned()))
-        .collect()
 }
 
 impl Instance {

@@ -29,6 +29,12 @@ pub(crate) fn orphan_message(
             "app {id} runs {n_instances} instance(s) without a definition; apply its file to take them over, or stop them with 'regency service remove {id}'"
         ));
     }
+    let ended = service.ended_guard();
+    if ended.is_some_and(|it| rights.may_view(Some(&it.run_as()))) {
+        return Some(format!(
+            "app {id} has no definition and no instance left, but its paths are kept protected; apply its file, or give them up with 'regency service remove {id}'"
+        ));
+    }
     let mut orphans = service.volume_ownership(wiped);
     orphans.retain(|(volume_set, ownership)| {
         *ownership == Ownership::Orphan

@@ -62,6 +62,9 @@ impl Draft<'_> {
         };
         Some(NameGrant {
             withheld,
+            inherited_guards: self
+                .catalog
+                .inherited_guards(app, self.context.rights.has_acls()),
             ..grant_with_rights
         })
     }

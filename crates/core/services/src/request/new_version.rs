@@ -216,7 +216,7 @@ fn is_unchanged(stored: &Arc<Definition>, new: &Definition) -> bool {
     has_stored_app(stored, &new.app)
         && n_failed_gates(stored) == n_failed_gates(new)
         && stored.config == new.config
-        && stored.names.clone().unwrap_or_default() == new.names.clone().unwrap_or_default()
+        && stored.granted_names() == new.granted_names()
 }
 
 /// Whether `app` equals the app that is stored for `definition`.

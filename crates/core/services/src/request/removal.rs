@@ -29,7 +29,7 @@ impl Draft<'_> {
     /// can follow the restore of a backup:
     ///
     /// - The app has *orphans*: active instances that no stored deletion applies to. For example, the app was created
-    ///   after the backup was taken.
+    ///   after the backup was taken. The same holds while the guards of ended orphans keep their paths closed.
     /// - The backup has the app as deleted, so its earlier instances are not orphans. But the reports of the agents
     ///   contradict the backup, for example because the deletion was rolled back later. The app is then *held*: it is
     ///   left alone until a user defines or deletes it again.
@@ -44,7 +44,8 @@ impl Draft<'_> {
             .filter(|it| it.definition().is_none());
         // The ACLs need the identity that the app runs as, which normally comes from its definition. Here it is taken
         // from one of the orphans.
-        let orphan_run_as = undefined_app.and_then(|it| Some(it.orphans().next()?.run_as()));
+        let orphan_run_as =
+            undefined_app.and_then(|it| Some(it.orphans().next().or(it.ended_guard())?.run_as()));
         // For a held app without orphans, the ACLs check the identity that the app last ran as.
         let held_app_run_as = || {
             let service = undefined_app.filter(|it| it.backup_contradiction().is_some())?;

@@ -170,6 +170,11 @@ impl Definition {
         }
     }
 
+    /// Whether it awaits the promotion of its canary, or was replaced before that.
+    pub(crate) fn is_behind_canary(&self) -> bool {
+        self.record.canary.is_some()
+    }
+
     /// The gates and the fallback that it has, or had when it was replaced.
     pub(super) fn candidate(&self) -> Candidate {
         let record = self.record.clone();

@@ -116,10 +116,15 @@ impl Service {
             })
     }
 
-    /// Whether another instance was launched in place of one that must not answer beside it, since it has data or is single.
+    /// Its newest version, if a replacement must not answer beside its predecessor, since the app has data or is single.
+    fn exclusive_app(&self) -> Option<&App> {
+        let app = &self.definition()?.app;
+        (app.is_single_instance() || app.has_persistent_volumes()).then_some(app)
+    }
+
+    /// Whether another instance of an exclusive app was launched in place of this one.
     fn has_exclusive_successor(&self, instance: &Instance) -> bool {
-        let is_exclusive = |app: &&App| app.is_single_instance() || app.has_persistent_volumes();
-        let Some(app) = self.definition().map(|it| &it.app).filter(is_exclusive) else {
+        let Some(app) = self.exclusive_app() else {
             return false;
         };
         let known = || self.instances.values().chain(&self.last_failure);
@@ -145,7 +150,11 @@ impl Service {
         let is_upgrading = serving_configs.any(|config| *config != instance.labels.config);
         let counts = self.instances.counts;
         let is_moving = counts.on_draining_agents > 0 && counts.serving > 0;
-        is_upgrading || is_moving
+        // Those of an exclusive app lose their traffic with their contact.
+        let has_traffic =
+            |it: &Arc<Instance>| it.is_serving() && self.traffic_state(it) != TrafficState::Gone;
+        (is_upgrading || is_moving)
+            && (self.exclusive_app().is_none() || self.instances.values().any(has_traffic))
     }
 
     /// The time between taking an instance out of traffic and signalling it to stop. It also applies to a deleted

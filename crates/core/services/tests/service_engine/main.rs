@@ -8,6 +8,7 @@ mod deployments;
 mod discovery;
 mod evacuation;
 mod every_agent;
+mod guards;
 mod members;
 mod partitions;
 mod phases;

@@ -8,12 +8,12 @@ use super::discovery::with_discovery;
 use super::restores::{end_wait, restore_backup};
 use super::*;
 
-const HOST: &str = "routers.web.rule=Host(`shop`)";
-const PASSWORD: &str = "routers.admin.rule=Host(`shop`) && PathPrefix(`/admin`); routers.admin.middlewares=staff; \
+pub(super) const HOST: &str = "routers.web.rule=Host(`shop`)";
+pub(super) const PASSWORD: &str = "routers.admin.rule=Host(`shop`) && PathPrefix(`/admin`); routers.admin.middlewares=staff; \
     middlewares.staff.basicauth.users=a:b";
 
 /// An app with two unnamed ports, and labels as `KEY=VALUE; ...` without their prefix `traefik.http.`.
-fn routed(name: &str, labels: &str) -> Value {
+pub(super) fn routed(name: &str, labels: &str) -> Value {
     let pairs = labels.split(';').filter_map(|it| it.trim().split_once('='));
     let labels: Value = pairs
         .map(|(key, value)| (format!("traefik.http.{key}"), value))
@@ -23,13 +23,13 @@ fn routed(name: &str, labels: &str) -> Value {
     )
 }
 
-fn with(mut app: Value, field: &str, value: Value) -> Value {
+pub(super) fn with(mut app: Value, field: &str, value: Value) -> Value {
     app[field] = value;
     app
 }
 
 /// Traefik's configuration for HTTP.
-fn document(cluster: &Fixture, has_acls: bool) -> Value {
+pub(super) fn document(cluster: &Fixture, has_acls: bool) -> Value {
     let list = Snapshot::new(1, cluster.catalog.clone(), Vec::new(), has_acls, None).list();
     let endpoints_of = |app| {
         list.endpoints
@@ -39,7 +39,7 @@ fn document(cluster: &Fixture, has_acls: bool) -> Value {
     traefik_document(list.apps.iter(), endpoints_of)["http"].take()
 }
 
-fn routers(cluster: &Fixture) -> Vec<String> {
+pub(super) fn routers(cluster: &Fixture) -> Vec<String> {
     let all = document(cluster, false)["routers"].take();
     all.as_object()
         .into_iter()
@@ -48,7 +48,7 @@ fn routers(cluster: &Fixture) -> Vec<String> {
 }
 
 /// Commits a request, and returns its refusal, if our commands would have got one, and its warnings.
-fn judge(cluster: &mut Fixture, request: &Request) -> (Option<String>, String) {
+pub(super) fn judge(cluster: &mut Fixture, request: &Request) -> (Option<String>, String) {
     let before = cluster.catalog.clone();
     let deployment = cluster.submit(request, true).unwrap();
     let after = &cluster.catalog;
@@ -64,21 +64,21 @@ fn judge(cluster: &mut Fixture, request: &Request) -> (Option<String>, String) {
     )
 }
 
-fn apply(cluster: &mut Fixture, apps: &[Value]) -> (Option<String>, String) {
+pub(super) fn apply(cluster: &mut Fixture, apps: &[Value]) -> (Option<String>, String) {
     judge(
         cluster,
         &Request::UpdateApps(json!(apps), UpdateMode::Replace),
     )
 }
 
-fn running(apps: &[Value]) -> Fixture {
+pub(super) fn running(apps: &[Value]) -> Fixture {
     let mut cluster = with_discovery();
     apply(&mut cluster, apps);
     cluster.settle();
     cluster
 }
 
-fn start_newest(cluster: &mut Fixture, name: &str) {
+pub(super) fn start_newest(cluster: &mut Fixture, name: &str) {
     cluster.run();
     cluster.report(
         &cluster.tasks(name).pop().unwrap(),
@@ -371,7 +371,7 @@ fn a_warning_treats_a_hidden_app_as_missing() {
     );
 }
 
-fn restored(backed_up: &[Value], current: &[Value]) -> Fixture {
+pub(super) fn restored(backed_up: &[Value], current: &[Value]) -> Fixture {
     let mut cluster = running(backed_up);
     let backup = cluster.state.clone();
     for app in current {
@@ -484,7 +484,7 @@ fn the_labels_of_instances_stay_until_the_applied_or_released_version_serves() {
         );
         cluster.pass(60_000);
         assert_eq!(routers(&cluster), ["admin", "web"]);
-        start_newest(&mut cluster, "web");
+        cluster.settle();
         assert_eq!(routers(&cluster), ["web"]);
     }
 }

@@ -31,6 +31,10 @@ pub(super) struct TrafficChecker {
     launches: Vec<(AppName, u64)>,
     /// The apps whose `/admin` has needed a password, and whose owner has ordered no version without one since.
     protected: BTreeSet<AppName>,
+    /// The processes whose own password for `/admin` has been published.
+    guarded: BTreeSet<u64>,
+    /// The apps that have had or taken over the password of `/staff`, and whose owner has not ordered it away.
+    staff_keepers: BTreeSet<AppName>,
     /// The apps that no person has defined since the last restore.
     restored: BTreeSet<AppName>,
     contested_host_owner: Option<AppName>,
@@ -41,6 +45,7 @@ impl Checker for TrafficChecker {
         match event {
             Event::Restored(_) => {
                 self.known.clear();
+                self.staff_keepers.clear();
                 self.restored.extend(AppName::ALL);
                 self.contested_host_owner = None;
             }
@@ -52,6 +57,10 @@ impl Checker for TrafficChecker {
             Event::Ordered(Order::Define(app) | Order::Remove(app) | Order::TakeAlong(app)) => {
                 if self.restored.remove(&app) {
                     self.contested_host_owner = None;
+                }
+                let was_kept = !self.staff_keepers.is_empty();
+                if was_kept && world.wanted(app).is_some_and(|it| it.guards_staff()) {
+                    self.staff_keepers.insert(app);
                 }
                 self.note_orders(world);
             }
@@ -76,6 +85,10 @@ impl TrafficChecker {
         }
         self.protected.retain(|app| {
             self.restored.contains(app) || world.wanted(*app).is_some_and(|it| it.has_password())
+        });
+        self.staff_keepers.retain(|app| match world.wanted(*app) {
+            Some(wanted) => wanted.guards_staff(),
+            None => self.restored.contains(app),
         });
         self.contested_host_owner
             .take_if(|app| world.wanted(*app).is_none());
@@ -117,6 +130,7 @@ impl TrafficChecker {
             self.check_ways(world, &client, app)?;
             self.check_password(world, &client, app)?;
         }
+        self.check_staff_path(world, &client)?;
         self.check_contested_host(world, &client)
     }
 
@@ -218,15 +232,35 @@ impl TrafficChecker {
         let Some(route) = client.routes(&app.host(), "/admin").into_iter().next() else {
             return Ok(());
         };
+        let reached = Vec::from_iter(route.targets.iter().filter_map(|it| it.process));
         if route.needs_password {
+            let is_own_password = |it: AppSpec| it.has_password() && client.has_routes_of(&it);
+            let guarded = reached
+                .iter()
+                .filter(|it| it.app().is_some_and(is_own_password));
+            self.guarded.extend(guarded.map(|it| it.pid));
             if world.wanted(app).is_some_and(|it| it.has_password())
                 && !self.restored.contains(&app)
+                && !route.is_kept
             {
                 self.protected.insert(app);
             }
             return Ok(());
         }
-        let reached = Vec::from_iter(route.targets.iter().filter_map(|it| it.process));
+        let may_be_unpromoted = |it: &Process| {
+            let fields = it.app().and_then(|it| it.application);
+            it.started <= world.last_restore && fields.is_some_and(|it| it.n_canaries > 0)
+        };
+        let exposed = reached.iter().find(|it| {
+            self.guarded.contains(&it.pid)
+                && !world.exempt_if(
+                    may_be_unpromoted(it),
+                    "W10: the password of a canary whose promotion a restore may have lost",
+                )
+        });
+        require(exposed.is_none(), "W10 instance is exposed", || {
+            format!("/admin of {} needs no password any more", exposed.unwrap())
+        })?;
         if !self.protected.contains(&app) || reached.is_empty() {
             return Ok(());
         }
@@ -244,6 +278,37 @@ impl TrafficChecker {
         require(is_lost, "W10 path is open", || {
             format!("{}/admin needs no password any more", app.host())
         })
+    }
+
+    fn check_staff_path(&mut self, world: &World, client: &Client<'_>) -> CheckResult {
+        let host = AppName::Web.host();
+        let Some(route) = client.routes(&host, "/staff").into_iter().next() else {
+            return Ok(());
+        };
+        if !route.needs_password {
+            let is_closed = route.targets.is_empty();
+            return require(
+                is_closed || self.staff_keepers.is_empty(),
+                "W10 shared path is open",
+                || format!("{host}/staff of {:?} needs no password", self.staff_keepers),
+            );
+        }
+        for app in [AppName::Web, AppName::Api] {
+            let version = match (world.wanted(app), self.restored.contains(&app)) {
+                (wanted, false) => wanted,
+                (None, true) => {
+                    // An orphan has the routes of its only release.
+                    let mut releases = world.instances(app).filter_map(|(_, it)| it.app());
+                    let first = releases.next();
+                    first.filter(|first| releases.all(|it| it.release == first.release))
+                }
+                (Some(_), true) => None,
+            };
+            if version.is_some_and(|it| it.guards_staff() && client.has_routes_of(&it)) {
+                self.staff_keepers.insert(app);
+            }
+        }
+        Ok(())
     }
 
     fn check_contested_host(&mut self, world: &World, client: &Client<'_>) -> CheckResult {

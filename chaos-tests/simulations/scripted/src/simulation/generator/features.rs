@@ -144,7 +144,22 @@ pub(super) fn together(rng: Rng) -> Vec<Step> {
     draw_steps(rng, &TOGETHER_FEATURES, &AppName::ALL)
 }
 
-fn draw_steps(mut rng: Rng, features: &[Feature], apps: &[AppName]) -> Vec<Step> {
+/// Like [`applications`], after an opening that chance rarely brings: a guarded path goes to an app at a gate, or to an orphan.
+pub(super) fn moving_guard(rng: Rng) -> Vec<Step> {
+    let opening = Generator::moving_guard;
+    draw_steps_after(opening, rng, &APPLICATION_FEATURES, &AppName::ALL)
+}
+
+fn draw_steps(rng: Rng, features: &[Feature], apps: &[AppName]) -> Vec<Step> {
+    draw_steps_after(|_| Vec::new(), rng, features, apps)
+}
+
+fn draw_steps_after(
+    opening: fn(&mut Generator) -> Vec<Step>,
+    mut rng: Rng,
+    features: &[Feature],
+    apps: &[AppName],
+) -> Vec<Step> {
     let features: Vec<_> = features
         .iter()
         .filter(|it| rng.chance(it.percent))
@@ -160,6 +175,7 @@ fn draw_steps(mut rng: Rng, features: &[Feature], apps: &[AppName]) -> Vec<Step>
         rng,
     };
     let mut steps = vec![Step::Cluster(ClusterStep::AddAgent); generator.choose(&[0, 1, 2, 2, 3])];
+    steps.extend(opening(&mut generator));
     steps.extend(
         features
             .iter()
@@ -278,6 +294,38 @@ impl Generator {
             has_members: self.rng.chance(30),
             is_large: name == AppName::Exporter && self.rng.chance(40),
         }
+    }
+
+    fn moving_guard(&mut self) -> Vec<Step> {
+        let mut file = |guard: Option<AppName>, names: &[AppName]| {
+            let apps = names.iter().map(|name| {
+                let mut releases = std::iter::repeat_with(|| self.app(*name));
+                releases.find(|it| it.guards_staff() == (guard == Some(*name)))
+            });
+            Step::App("ann", AppStep::Apply(apps.flatten().collect()))
+        };
+        let [web, api] = [AppName::Web, AppName::Api];
+        let to_gate = [
+            file(Some(web), &[web, api]),
+            Step::Wait(60),
+            file(Some(api), &[web, api]),
+        ];
+        let to_orphan = [
+            file(None, &[web]),
+            Step::Cluster(ClusterStep::Backup),
+            file(Some(api), &[api]),
+            Step::Wait(60),
+            Step::Cluster(ClusterStep::Restore(0)),
+            Step::Wait(30),
+            Step::Crash(self.target()),
+        ];
+        let mut steps = vec![Step::Cluster(ClusterStep::AddAgent); 2];
+        match self.rng.chance(50) {
+            true => steps.extend(to_gate),
+            false => steps.extend(to_orphan),
+        }
+        steps.push(Step::Wait(self.choose(&[4, 60])));
+        steps
     }
 
     /// A person's answer to a gate.

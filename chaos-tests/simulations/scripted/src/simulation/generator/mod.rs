@@ -26,6 +26,9 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
         Profile::Mixed => features::mixed(rng),
         Profile::Discovery => with_discovery(features::mixed(rng)),
         Profile::Sickness => with_sickness(features::mixed(rng), Rng::new(!seed)),
+        Profile::Applications if seed.is_multiple_of(30) => {
+            with_discovery(features::moving_guard(rng))
+        }
         Profile::Applications if seed.is_multiple_of(5) => {
             with_discovery(features::applications(rng))
         }

@@ -1,0 +1,14 @@
+//! The labels of tasks and ports.
+
+use std::collections::BTreeMap;
+
+use crate::v1::Labels;
+
+/// By their keys. Of two with one key the last counts, and a missing value is empty.
+#[must_use]
+pub fn label_map(labels: Option<&Labels>) -> BTreeMap<String, String> {
+    let labels = labels.into_iter().flat_map(|list| &list.labels);
+    labels
+        .map(|label| (label.key.clone(), label.value().to_owned()))
+        .collect()
+}
