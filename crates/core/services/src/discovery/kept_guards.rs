@@ -118,14 +118,20 @@ impl Service {
             }
         });
         let waiting = self.definition().and_then(|newest| {
-            let rules = &newest.names.as_ref()?.inherited_guards;
             let is_outdated = self.version_under_review() >= Some(newest.version)
                 && self.reported_instance().is_some();
-            let waits = self.published_config() != Some(newest.config) && !is_outdated;
-            (waits && !rules.is_empty()).then(|| GuardingVersion {
-                rules: Some(rules),
-                ..self.stored_guards(newest, has_acls)
-            })
+            if self.published_config() == Some(newest.config) || is_outdated {
+                return None;
+            }
+            // A candidate has only those that it inherits. A stable version yields none to the labels of an instance.
+            let inherited = &newest.names.as_ref()?.inherited_guards;
+            let rules = self.rollout.has_candidate().then_some(inherited);
+            rules
+                .is_none_or(|it| !it.is_empty())
+                .then(|| GuardingVersion {
+                    rules,
+                    ..self.stored_guards(newest, has_acls)
+                })
         });
         let ended = self
             .ended_guard()

@@ -84,7 +84,12 @@ impl Service {
     fn keeps_labels_of(&self, instance: &Instance, newest: &Definition) -> bool {
         let is_awaited = match self.rollout.published() {
             Some(config) => config == instance.config(),
-            None => !self.rollout.has_candidate() && !self.has_serving_instance_of(newest.config),
+            // A stable configuration that is newer has replaced them for good.
+            None => {
+                !self.rollout.has_candidate()
+                    && instance.version() > newest.config
+                    && !self.has_serving_instance_of(newest.config)
+            }
         };
         is_awaited
             && instance.task.is_adopted()
