@@ -141,11 +141,16 @@ impl RestoreReview {
             .filter(|it| is_meant_to_run && !it.task.is_terminal())
             .filter_map(|it| Some((it.task.agent.clone(), boot_of(state, &it.task.agent)?)));
         let newest_version = service.history.get_max()?.0;
+        let config = definition.map(|it| it.config).unwrap_or_default();
+        // A backup of a restored cluster that had not heard of the app knows no more than the first, even if it was scaled.
+        let unfinished = service.review.as_ref().filter(|it| {
+            it.config == config && !it.agent_boot_ids.is_empty() && !it.is_superseded(service)
+        });
         let review = Self {
             cluster: cluster_id_text(state),
             generation_at_restore: state.counters().generation,
-            version: newest_version,
-            config: definition.map(|it| it.config).unwrap_or_default(),
+            version: unfinished.map_or(newest_version, |it| it.version),
+            config,
             instances,
             agent_boot_ids: boots.take(AGENTS_MAX).collect(),
             // If the backup was taken while the app was held after an earlier restore, that contradiction carries over.

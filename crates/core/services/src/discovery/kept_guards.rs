@@ -123,9 +123,9 @@ impl Service {
             if self.published_config() == Some(newest.config) || is_outdated {
                 return None;
             }
-            // A candidate has only those that it inherits. A stable version yields none to the labels of an instance.
+            // Beside an old version it has only those that it inherits. It yields none to the labels of an instance.
             let inherited = &newest.names.as_ref()?.inherited_guards;
-            let rules = self.rollout.has_candidate().then_some(inherited);
+            let rules = self.reported_instance().is_none().then_some(inherited);
             rules
                 .is_none_or(|it| !it.is_empty())
                 .then(|| GuardingVersion {

@@ -134,6 +134,7 @@ impl Service {
         };
         has_same_configs
             && reported(self) == reported(other)
+            && self.version_under_review() == other.version_under_review()
             && self.outgoing_configs() == other.outgoing_configs()
             && self.ended_guard().map(Instance::config) == other.ended_guard().map(Instance::config)
             && self.is_idle_since_restore() == other.is_idle_since_restore()
