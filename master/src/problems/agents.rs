@@ -15,7 +15,8 @@ const OPEN_FILES_USED_RATIO_MAX: f64 = 0.8;
 
 pub(super) fn problems(observations: &Observations<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let n_unreachable = observations.stats.agents(AgentState::Unreachable);
+    let n_unreachable = observations.stats.agents(AgentState::Unreachable)
+        - observations.stats.agents_unreachable_out_of_use();
     let counted_states = AgentState::ALL
         .into_iter()
         .filter(|it| *it != AgentState::Gone);

@@ -14,7 +14,7 @@ use regency_workload::{MoveObstacle, every_agent};
 use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Rights, Service, shape};
 
 /// The apps with instances on an agent, and their number. Those on every agent move nowhere, and are left out.
-fn apps_on<'a>(catalog: &'a Catalog, agent: &Agent) -> BTreeMap<&'a PathId, usize> {
+pub(crate) fn apps_on<'a>(catalog: &'a Catalog, agent: &Agent) -> BTreeMap<&'a PathId, usize> {
     let mut apps = BTreeMap::new();
     for key in &agent.tasks {
         let Some(instance) = catalog.instances.get(&key.task) else {

@@ -52,6 +52,7 @@ mod history;
 mod id;
 mod instance;
 mod orphan;
+pub mod outcomes;
 pub mod problems;
 pub mod request;
 pub mod restore;

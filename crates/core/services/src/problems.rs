@@ -17,7 +17,8 @@ use regency_state::model::{Agent, Evacuation};
 use regency_types::{ClusterTime, DurationMs};
 
 use self::availability::{
-    degraded_message, down_message, failing_message, gated_message, is_starting,
+    degraded_message, deployment_shortage_message, down_message, failing_message, gated_message,
+    is_starting,
 };
 pub(crate) use self::leftovers::orphan_message;
 use self::leftovers::{lost_volume_message, undestroyed_message};
@@ -81,8 +82,9 @@ fn add_app_problems(
     if is_down && !is_starting(catalog, service, now) {
         add("service-down", down_message(service, definition));
     }
-    let degradation =
-        gated_message(service, now).or_else(|| degraded_message(catalog, service, now));
+    let degradation = gated_message(service, now)
+        .or_else(|| degraded_message(catalog, service, now))
+        .or_else(|| deployment_shortage_message(catalog, service, now));
     if let Some(message) = degradation {
         add("service-degraded", message);
     }
@@ -99,21 +101,35 @@ pub fn for_scaling_hold(id: &PathId, hold: &ScalingHold) -> Option<Problem> {
     Some(problem(runbook, id.as_str(), format!("app {id}: {hold}")))
 }
 
-/// The gentle drains that still wait for tasks. The state does not record when a drain began, so all are listed, and
-/// the alert rule adds the delay.
+/// The agents that should be empty and still have tasks. The state does not record when a drain began, so all are listed,
+/// and the alert rule adds the delay.
 #[must_use]
 pub fn unfinished_drains(catalog: &Catalog, state: &State, rights: &dyn Rights) -> Vec<Problem> {
+    let has_window_begun = |agent: &Agent| {
+        let start_ms = state
+            .unavailability_of(&agent.spec)
+            .map(|it| it.start_ns / 1_000_000);
+        start_ms.is_some_and(|it| i128::from(it) <= i128::from(state.wall().0))
+    };
     let is_waiting = |agent: &Agent| {
-        matches!(
-            agent.evacuation,
-            Some(Evacuation::Drain | Evacuation::Decommission)
-        ) && agent.is_registered()
-            && !agent.tasks.is_empty()
+        let should_be_empty = match agent.evacuation {
+            None => false,
+            Some(Evacuation::Drain | Evacuation::Decommission) => true,
+            // Scaling in lets jobs run to their end.
+            Some(Evacuation::ScaleIn) => !evacuation::apps_on(catalog, agent).is_empty(),
+            Some(Evacuation::Maintenance) => has_window_begun(agent),
+        };
+        should_be_empty && agent.is_registered() && !agent.tasks.is_empty()
     };
     let problems = state.agents().filter(|it| is_waiting(it)).map(|agent| {
         let host = &agent.spec.hostname;
         let work = evacuation::remaining_work(catalog, state, agent, rights).join(", and for ");
-        let message = format!("the gentle drain of agent {host} waits for {work}");
+        let purpose = match agent.evacuation {
+            Some(Evacuation::ScaleIn) => "removal",
+            Some(Evacuation::Maintenance) => "maintenance",
+            _ => "gentle drain",
+        };
+        let message = format!("the {purpose} of agent {host} waits for {work}");
         Problem {
             area: ProblemArea::Agents,
             ..problem("drain-unfinished", host, message)

@@ -105,6 +105,8 @@ pub(crate) struct Agents {
     /// The number of registered agents that report each fault.
     pub(crate) by_fault: BTreeMap<String, u64>,
     pub(crate) unreachable: Ages<AgentId>,
+    /// The number of unreachable agents that an operator has taken out of use.
+    pub(crate) n_unreachable_out_of_use: u64,
     pub(crate) total: Quantities,
     pub(crate) used: Quantities,
     pub(crate) offered: Quantities,
@@ -187,6 +189,13 @@ impl Agents {
             AgentPhase::Unreachable { since, .. } => Some(since),
             AgentPhase::Registered | AgentPhase::Down { .. } => None,
         };
+        let is_out_of_use = |it: Option<&Arc<Agent>>| {
+            u64::from(
+                it.is_some_and(|it| since(it).is_some() && (it.deactivated || it.is_going_down)),
+            )
+        };
+        self.n_unreachable_out_of_use += is_out_of_use(agent.after);
+        self.n_unreachable_out_of_use -= is_out_of_use(agent.before);
         let old = agent.before.and_then(since);
         let new = agent.after.and_then(since);
         if old != new

@@ -193,6 +193,12 @@ impl ClusterStats {
         self.agents.count(state).tasks
     }
 
+    /// The unreachable agents that an operator has drained or deactivated, and so may have switched off.
+    #[must_use]
+    pub const fn agents_unreachable_out_of_use(&self) -> u64 {
+        self.agents.n_unreachable_out_of_use
+    }
+
     /// The longest time for which any agent has been unreachable.
     #[must_use]
     pub fn unreachable_max(&self, now: ClusterTime) -> DurationMs {

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::v1::Labels;
 
+/// The beginning of the labels in which an instance of an app carries its id, as `app`, and its version.
+pub const INSTANCE_LABEL_PREFIX: &str = "regency.service.";
+
 /// By their keys. Of two with one key the last counts, and a missing value is empty.
 #[must_use]
 pub fn label_map(labels: Option<&Labels>) -> BTreeMap<String, String> {

@@ -140,7 +140,7 @@ fn finish(run: &mut Run, peer: &str, end: GuestEnd, now: ClusterTime) {
     if !is_stopped_from_here {
         run.stop_request = end.stop_reason.map(|reason| StopRequest {
             outcome: end.outcome,
-            reason: short_message(&format!("in {peer}: {reason}")),
+            reason: crate::run::reason_in_peer(peer, &reason),
             is_provisional: false,
             deadline_wall: None,
         });

@@ -293,6 +293,21 @@ impl Run {
             .is_some_and(|end| !matches!(end.outcome, Outcome::Succeeded | Outcome::Skipped))
     }
 
+    /// Whether the peer cluster that had it has stopped it, which nobody here had asked for.
+    pub(crate) fn was_stopped_in_peer(&self) -> bool {
+        let stop = self.stop_request.as_ref().zip(self.peer_placement());
+        stop.is_some_and(|(stop, placement)| {
+            stop.outcome == Outcome::Stopped
+                && stop
+                    .reason
+                    .starts_with(&reason_in_peer(&placement.cluster, ""))
+        })
+    }
+
+    pub(crate) fn was_stopped_here(&self) -> bool {
+        self.end.is_some_and(|it| it.outcome == Outcome::Stopped) && !self.was_stopped_in_peer()
+    }
+
     /// Whether it is a recent failure in a backfill, which no success of a later due time makes up for.
     pub(crate) fn is_recent_backfill_failure(&self, now: ClusterTime) -> bool {
         self.origin.is_backfill
@@ -312,6 +327,11 @@ impl Run {
             }
         })
     }
+}
+
+/// The reason of a stop that a peer cluster has reported.
+pub(crate) fn reason_in_peer(peer: &str, reason: &str) -> String {
+    short_message(&format!("in {peer}: {reason}"))
 }
 
 /// The beginning of a text on one line, within [`MESSAGE_BYTES_MAX`].

@@ -1,8 +1,8 @@
 //! The message of `job-failed`, the entry in the cluster's list of problems for a job whose runs need attention.
 //!
 //! A run has *failed* if its outcome is `Failed` or `TimedOut`. *Unsuccessful* is wider, and also includes a run that
-//! was stopped. Stopped runs are reported only if they were *replaced*: a schedule with the concurrency policy REPLACE
-//! stopped them to start a newer run.
+//! was stopped. Stopped runs end no earlier failure. They are reported only if a peer cluster stopped them, or if they
+//! were *replaced*: a schedule with the concurrency policy REPLACE stopped them to start a newer run.
 //!
 //! A *due time* is a time at which a schedule fires. A *backfill* runs past due times. If its run *ends well* (see
 //! `has_ended_well`), an earlier failure of that due time is no longer reported.
@@ -45,7 +45,7 @@ impl View<'_> {
             self.catalog
                 .finished_runs(job)
                 .rev()
-                .filter(|run| !run.origin.is_backfill)
+                .filter(|run| !run.origin.is_backfill && !run.was_stopped_here())
         };
         let last_ended = newest_first()
             .take(OVERLAPPING_RUNS_MAX)
@@ -108,7 +108,9 @@ impl View<'_> {
     /// recent.
     fn failure_message(&self, job: &JobId, run: &Run) -> Option<String> {
         let end = run.end?;
-        if !end.outcome.is_failure() || !self.catalog.is_run_visible(run, self.reader.rights) {
+        if !(end.outcome.is_failure() || run.was_stopped_in_peer())
+            || !self.catalog.is_run_visible(run, self.reader.rights)
+        {
             return None;
         }
         let is_scheduled = run.origin.due.is_some();

@@ -3,6 +3,8 @@
 //! A *due time* is a time at which a schedule fires. A *blocked* run needs an operator. *Orphans*
 //! are live tasks that a restored backup does not know.
 
+use std::sync::Arc;
+
 use regency_types::WallTime;
 
 use super::View;
@@ -20,6 +22,10 @@ const OVERDUE_MS: u64 = 60 * 1000;
 const WAIT_MAX_MS: u64 = 3600 * 1000;
 /// A run that has not started after this many further due times is a problem.
 const DUE_TIMES_WITHOUT_START_MAX: usize = 3;
+/// A schedule with more due times than this since its last success is a problem.
+const DUE_TIMES_WITHOUT_SUCCESS_MAX: usize = 3;
+/// An index that has failed so often and is still retried is a problem.
+const ATTEMPT_FAILURES_MAX: u32 = 5;
 
 /// A job that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +51,8 @@ impl View<'_> {
                 .schedules
                 .iter()
                 .filter(|schedule| schedule.enabled && !is_paused);
+            let is_scheduled = schedules.clone().next().is_some();
+            let n_before = problems.len();
             let messages = [
                 ("job-failed", self.failure_problem(job)),
                 (
@@ -67,6 +75,17 @@ impl View<'_> {
                     message: message?,
                 })
             }));
+            if problems.len() == n_before {
+                let stall = is_scheduled.then(|| self.lack_of_success_problem(job));
+                let stall = stall
+                    .flatten()
+                    .or_else(|| self.endless_retries_problem(job));
+                problems.extend(stall.map(|message| JobProblem {
+                    runbook: "job-stalled",
+                    job: job.clone(),
+                    message,
+                }));
+            }
         }
         problems.extend(self.orphan_problems());
         problems
@@ -105,6 +124,43 @@ impl View<'_> {
                 "run {id} of job {job} has {n_tasks} orphan task(s) that the restored backup lacks{others}; let them end, or run 'regency job stop-orphan {job} {id}'"
             ),
         }
+    }
+
+    /// The message about a schedule whose last due times have brought no success, whatever the cause.
+    fn lack_of_success_problem(&self, job: &JobId) -> Option<String> {
+        let last_success = self.catalog.last_success(job).map(|it| it.at);
+        let is_since = |run: &&Arc<Run>| Some(run.created) > last_success;
+        let finished = self.catalog.finished_runs(job).rev().take_while(is_since);
+        let unfinished = self.catalog.unfinished_runs(job).rev().take_while(is_since);
+        let unsuccessful = finished.filter(|it| it.is_unsuccessful()).chain(unfinished);
+        let due = unsuccessful.filter(|it| it.origin.due.is_some() && !it.origin.is_backfill);
+        let due = due.filter(|it| self.catalog.is_run_visible(it, self.reader.rights));
+        let created = Vec::from_iter(due.map(|it| it.created));
+        let is_overdue = created
+            .iter()
+            .any(|it| it.0 + OVERDUE_MS <= self.reader.wall.0);
+        (created.len() > DUE_TIMES_WITHOUT_SUCCESS_MAX && is_overdue).then(|| {
+            format!(
+                "job {job} has had no success for {} due times; see 'regency job status {job}'",
+                created.len()
+            )
+        })
+    }
+
+    /// The message about a run that has an index whose attempts keep failing.
+    fn endless_retries_problem(&self, job: &JobId) -> Option<String> {
+        let runs = self.catalog.unfinished_runs(job);
+        let mut visible = runs.filter(|it| self.catalog.is_run_visible(it, self.reader.rights));
+        visible.find_map(|run| {
+            let waiting = run.retrying.iter().map(|it| it.failures);
+            let n_failures = waiting.chain(run.active.iter().map(|it| it.failures)).max()?;
+            (n_failures >= ATTEMPT_FAILURES_MAX).then(|| {
+                format!(
+                    "run {} of job {job} has failed {n_failures} times, and keeps trying; see 'regency job status {job}'",
+                    run.key.id
+                )
+            })
+        })
     }
 
     pub(super) fn is_recent(&self, time: WallTime) -> bool {

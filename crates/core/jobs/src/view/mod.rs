@@ -6,6 +6,7 @@ mod failures;
 mod health;
 mod job;
 pub mod metronome;
+mod outcomes;
 mod pending;
 mod plan;
 mod pool_backlog;
@@ -25,6 +26,7 @@ use regency_workload::{Denial, Rights};
 
 pub use self::counts::JobCounts;
 pub use self::health::JobProblem;
+pub use self::outcomes::{LastSuccess, RUN_OUTCOMES, RunEvent, RunEventKind};
 use crate::{Catalog, Definition, JobId};
 
 /// The reader of a response, and the facts beside the catalog that it depends on.

@@ -271,3 +271,30 @@ fn both_sides_show_a_run_that_a_restored_home_cannot_stop() {
             .contains("east no longer follows it")
     );
 }
+
+#[test]
+fn a_stop_is_a_problem_at_home_only_if_the_peer_has_ordered_it() {
+    for is_by_peer in [true, false] {
+        let mut peers = Peers::new(&["west"], 1);
+        peers.exchange(|_| {});
+        if is_by_peer {
+            let task = &peers.west.tasks()[0];
+            let (guest, ..) = regency_jobs::RunKey::from_task_id(task.key.task.as_str()).unwrap();
+            peers
+                .west
+                .request(&Request::Stop(guest.job, guest.id))
+                .unwrap();
+        } else {
+            peers
+                .east
+                .request(&Request::StopAll(job_id("work")))
+                .unwrap();
+        }
+        peers.exchange(|_| {});
+        peers.west.report(TaskState::Killed, "");
+        peers.exchange(|_| {});
+        assert_eq!(peers.east.states("work"), [RunState::Stopped]);
+        let runbooks = super::schedules::runbooks(&peers.east);
+        assert_eq!(runbooks == ["job-failed"], is_by_peer, "{runbooks:?}");
+    }
+}

@@ -311,3 +311,43 @@ fn what_an_older_leader_would_misread_needs_the_feature_level() {
     }
     assert!(plan(schedule("0 9 * * 1")).is_ok());
 }
+
+#[test]
+fn due_times_behind_a_run_that_hangs_are_a_problem_until_one_succeeds() {
+    let mut jobs = overlapping("QUEUE");
+    jobs.pass(60);
+    assert!(runbooks(&jobs).is_empty());
+    jobs.pass(60);
+    assert_eq!(runbooks(&jobs), ["job-stalled"]);
+    jobs.exit(0);
+    assert!(runbooks(&jobs).is_empty());
+}
+
+#[test]
+fn retries_without_end_are_a_problem() {
+    let mut jobs = Jobs::new(&[job("again", json!({"retries": {"count": 100}}))]);
+    jobs.submit("again");
+    jobs.settle();
+    for _ in 0..5 {
+        assert!(runbooks(&jobs).is_empty());
+        jobs.exit(1);
+        jobs.pass(600);
+    }
+    assert_eq!(runbooks(&jobs), ["job-stalled"]);
+    jobs.exit(0);
+    assert!(runbooks(&jobs).is_empty());
+}
+
+#[test]
+fn a_stopped_run_ends_no_failure() {
+    let mut jobs = scheduled(json!({}));
+    jobs.pass(60);
+    jobs.exit(1);
+    jobs.pass(60);
+    jobs.request(&Request::StopAll(job_id("tick"))).unwrap();
+    jobs.cluster
+        .report(&jobs.tasks()[0], TaskState::Killed, None);
+    jobs.settle();
+    assert_eq!(jobs.runs("tick")[1].state, Stopped);
+    assert_eq!(runbooks(&jobs), ["job-failed"]);
+}

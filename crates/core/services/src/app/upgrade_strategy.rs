@@ -30,6 +30,13 @@ pub(crate) struct UpgradeBounds {
 }
 
 impl App {
+    /// How many of so many instances its strategy keeps healthy.
+    pub(crate) fn n_kept_healthy(&self, n_instances: u32) -> usize {
+        let share = self.upgrade_strategy.minimum_health_capacity;
+        let kept = multiply_count(n_instances, share).ceil() as usize;
+        kept.min(self.upgrade_bounds().healthy_min)
+    }
+
     /// The bounds of an upgrade. They always leave room to replace one instance.
     ///
     /// Example: 10 instances with `minimumHealthCapacity` 0.75 and `maximumOverCapacity` 0.25 keep at least 8

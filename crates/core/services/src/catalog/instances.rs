@@ -157,8 +157,15 @@ impl Catalog {
 
     /// Records the failures and volume use of the tasks that completed between two states.
     pub(super) fn record_completed(&mut self, before: &State, after: &State) {
+        for ended in self.completed_since(before, after) {
+            self.edit_service(ended.app(), |service| record_end(service, &ended));
+        }
+    }
+
+    /// The instances of the tasks that completed between two states, the oldest first.
+    pub(crate) fn completed_since(&self, before: &State, after: &State) -> Vec<Arc<Instance>> {
         let Some(framework) = framework::SERVICES.current(after) else {
-            return;
+            return Vec::new();
         };
         // Completed tasks are appended, so the new ones follow the last that `before` had. A generation identifies one
         // launch, even if its task id is used again.
@@ -172,12 +179,10 @@ impl Catalog {
             .rev()
             .take_while(is_new)
             .collect();
-        for task in completed.into_iter().rev() {
-            let Some(ended) = self.instance_from_task(task) else {
-                continue;
-            };
-            self.edit_service(ended.app(), |service| record_end(service, &ended));
-        }
+        let oldest_first = completed.into_iter().rev();
+        oldest_first
+            .filter_map(|task| self.instance_from_task(task))
+            .collect()
     }
 }
 

@@ -7,6 +7,8 @@ use crate::{Catalog, Definition, Service, Status};
 
 /// The time that a new deployment or a newly launched instance gets to begin serving, before it counts as a problem.
 const START_GRACE_PERIOD: DurationMs = DurationMs::from_secs(60);
+/// The time that a deployment gets to start the instances that it adds.
+const GROWTH_GRACE_PERIOD: DurationMs = DurationMs::from_secs(600);
 
 /// Characters of a task's message that are shown.
 const CAUSE_MAX: usize = 200;
@@ -98,12 +100,7 @@ pub(super) fn degraded_message(
         });
     }
     // Case 3.
-    let n_starting = service
-        .instances()
-        .filter(|it| it.is_live_and_reachable() && !it.is_serving())
-        .filter(|it| now.since(it.task.launched) < START_GRACE_PERIOD)
-        .count();
-    (n_serving_newest + n_starting < wanted).then(|| {
+    (n_serving_newest + n_starting(service, now) < wanted).then(|| {
         let reason = service
             .obstacle()
             .unwrap_or_else(|| format!("see 'regency service status {id}'"));
@@ -111,6 +108,45 @@ pub(super) fn degraded_message(
             "app {id} serves with {n_serving_newest} of {wanted} instances of its newest version; {reason}"
         )
     })
+}
+
+/// An app that serves with fewer instances than its deployment is to keep healthy. Of those that the deployment adds, none
+/// is missed at first.
+pub(super) fn deployment_shortage_message(
+    catalog: &Catalog,
+    service: &Service,
+    now: ClusterTime,
+) -> Option<String> {
+    let id = &service.id;
+    let deployment = catalog.deployments.get(service.deployment.as_ref()?)?;
+    let app = &service.definition()?.app;
+    let n_serving = service.counts().serving;
+    if n_serving == 0 || service.status(catalog.state.wall()) != Status::Deploying {
+        return None;
+    }
+    let change = deployment.changes.iter().find(|it| it.app == *id);
+    let before = change.and_then(|it| service.version(it.before?));
+    let is_overdue =
+        now.since(deployment.began) > GROWTH_GRACE_PERIOD && !service.rollout.is_at_gate();
+    let n_expected = match is_overdue {
+        true => app.instances,
+        false => before?.app.instances.min(app.instances),
+    };
+    let n_needed = app.n_kept_healthy(n_expected);
+    (n_serving < n_needed && n_serving + n_starting(service, now) < n_needed).then(|| {
+        format!(
+            "app {id} serves with {n_serving} of {} instances during its deployment; see 'regency service status {id}'",
+            app.instances
+        )
+    })
+}
+
+fn n_starting(service: &Service, now: ClusterTime) -> usize {
+    service
+        .instances()
+        .filter(|it| it.is_live_and_reachable() && !it.is_serving())
+        .filter(|it| now.since(it.task.launched) < START_GRACE_PERIOD)
+        .count()
 }
 
 /// An app that waits at a gate although its deployment has ended, or that lacks old instances while it waits.

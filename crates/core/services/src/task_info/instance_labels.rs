@@ -7,7 +7,7 @@ use super::{InstanceLaunch, comma_separated};
 use crate::{PathId, Version};
 
 /// The prefix of the names of these labels.
-pub(crate) const LABEL_PREFIX: &str = "regency.service.";
+pub(crate) const LABEL_PREFIX: &str = regency_wire::labels::INSTANCE_LABEL_PREFIX;
 
 /// The label with the names that were withheld from the app, as JSON. A restored cluster withholds them from orphans.
 pub(crate) const WITHHELD_LABEL: &str = "withheld";

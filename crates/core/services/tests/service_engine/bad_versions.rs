@@ -160,7 +160,7 @@ fn a_version_that_fails_replaces_nothing_and_is_reported_until_it_is_corrected()
 }
 
 #[test]
-fn a_slow_crash_loop_is_counted_and_forgotten_five_minutes_after_its_end() {
+fn a_slow_crash_loop_is_counted_and_forgotten_when_an_instance_has_run_for_five_minutes() {
     let mut scene = Fixture::new(&["a"]);
     scene.put("web", unchecked(1));
     for _ in 0..4 {
@@ -174,10 +174,47 @@ fn a_slow_crash_loop_is_counted_and_forgotten_five_minutes_after_its_end() {
     let restarted = Catalog::from_state(&scene.state);
     let (web, _) = restarted.app(&id("web"), &Unrestricted).unwrap();
     assert_eq!(web.failures().unwrap().count, 4);
-    scene.pass(297_999);
+    scene.pass(299_999);
     assert_eq!(status(&scene), Status::Failing);
     scene.pass(1);
     assert_eq!(status(&scene), Status::Running);
+}
+
+#[test]
+fn a_crash_loop_at_its_longest_delay_stays_one() {
+    let mut scene = Fixture::new(&["a"]);
+    scene.put(
+        "web",
+        app(json!({"healthChecks": [], "backoffSeconds": 300})),
+    );
+    for n_crashes in 1..=12 {
+        scene.settle();
+        scene.pass(20_000);
+        scene.report(&scene.tasks("web")[0], TaskState::Failed, None);
+        scene.run();
+        while scene.tasks("web").is_empty() {
+            assert_eq!(status(&scene) == Status::Failing, n_crashes >= 3);
+            scene.pass(10_000);
+        }
+        assert_eq!(status(&scene) == Status::Failing, n_crashes >= 3);
+    }
+}
+
+#[test]
+fn a_deployment_hides_no_loss_of_instances() {
+    let mut scene = Fixture::new(&["a", "b", "c"]);
+    let spread = json!({"instances": 3, "constraints": [["hostname", "UNIQUE"]]});
+    scene.put("web", app(spread));
+    scene.settle();
+    scene.put("web", json!({"instances": 4}));
+    scene.settle();
+    let runbooks = |scene: &Fixture| {
+        let all = regency_services::problems::list(&scene.catalog, &Unrestricted, scene.now);
+        Vec::from_iter(all.into_iter().map(|it| it.runbook))
+    };
+    assert!(scene.is_deploying() && runbooks(&scene).is_empty());
+    scene.lose(&scene.tasks("web")[0].agent.clone());
+    assert_eq!(runbooks(&scene), ["service-degraded"]);
 }
 
 #[test]

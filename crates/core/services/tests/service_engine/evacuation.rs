@@ -71,22 +71,27 @@ fn a_single_instance_stops_first_but_only_when_there_is_room_for_it() {
     assert_eq!(n_on(&cluster, &other), 1);
 }
 
-#[test]
-fn a_maintenance_window_empties_its_agent_shortly_before_and_frees_it_afterwards() {
-    let (mut cluster, agent) = crowded(json!({"instances": 2}));
+/// A window of 100 s.
+fn maintenance_of_first_host(start_ns: i64) -> Command {
     let window = MaintenanceWindow {
         machines: vec![MachineId {
             hostname: Some("a".to_owned()),
             ip: None,
         }],
         unavailability: Unavailability {
-            start_ns: 1_000_000_000_000,
+            start_ns,
             duration_ns: Some(100_000_000_000),
         },
     };
-    cluster.commit(Command::UpdateMaintenance(UpdateMaintenance {
+    Command::UpdateMaintenance(UpdateMaintenance {
         windows: vec![window],
-    }));
+    })
+}
+
+#[test]
+fn a_maintenance_window_empties_its_agent_shortly_before_and_frees_it_afterwards() {
+    let (mut cluster, agent) = crowded(json!({"instances": 2}));
+    cluster.commit(maintenance_of_first_host(1_000_000_000_000));
     for (seconds, instances, n_there) in [(399, 2, 2), (400, 2, 0), (1099, 3, 0), (1100, 4, 1)] {
         for command in evacuation_commands(
             &cluster.state,
@@ -138,15 +143,25 @@ fn late_commands_of_a_scale_in_do_not_undo_an_operators_deactivation() {
 }
 
 #[test]
-fn a_gentle_drain_is_listed_until_its_agent_is_empty() {
-    let (mut cluster, agent) = crowded(json!({}));
-    let problems = |it: &Fixture| {
-        regency_services::problems::unfinished_drains(&it.catalog, &it.state, &Unrestricted)
-    };
-    evacuate(&mut cluster, &agent, Some(Evacuation::Drain));
-    assert!(problems(&cluster)[0].message.contains("1 of /web"));
-    cluster.settle();
-    assert!(problems(&cluster).is_empty());
+fn an_agent_that_should_be_empty_is_listed_until_it_is() {
+    for evacuation in [
+        Evacuation::Drain,
+        Evacuation::ScaleIn,
+        Evacuation::Maintenance,
+    ] {
+        let (mut cluster, agent) = crowded(json!({}));
+        let problems = |it: &Fixture| {
+            regency_services::problems::unfinished_drains(&it.catalog, &it.state, &Unrestricted)
+        };
+        evacuate(&mut cluster, &agent, Some(evacuation));
+        if evacuation == Evacuation::Maintenance {
+            assert!(problems(&cluster).is_empty(), "no window has begun");
+            cluster.commit(maintenance_of_first_host(0));
+        }
+        assert!(problems(&cluster)[0].message.contains("1 of /web"));
+        cluster.settle();
+        assert!(problems(&cluster).is_empty());
+    }
 }
 
 #[test]
