@@ -1,13 +1,15 @@
-# Prometheus alert rules for one cluster. They expect the jobs of prometheus.yml.example.
+# Prometheus alert rules. They expect the jobs of prometheus.yml.example. Targets with another label `cluster` are
+# another cluster.
 #
 # severity critical: wake somebody. severity warning: a ticket for working hours.
 #
-# One cause pages once: a page that explains others silences them, and tickets are silent while any page of the
-# cluster fires. The rules do that themselves, through the two series `regency:…:firing`, so it also works
-# without Alertmanager.
+# One cause notifies once: an alert holds back those that it explains, by a line such as
+#   unless on(cluster) (regency:outage:firing unless on(cluster) ALERTS{alertname="NAME", alertstate="firing"})
+# Its second half lets an alert that fires already go on, so that none ends before its cause. The rules do that
+# themselves, so it also works without Alertmanager.
 #
-# Tickets about apps, jobs, agents and links have the label `subject`. The leader names at most 20 subjects of a kind,
-# and then `others`.
+# Tickets about apps, jobs, agents and links have the label `subject`, and those about apps and jobs the `role` of their
+# owner. The leader names at most 20 subjects of a kind, and then `others`.
 #
 # `runbook_url` begins with the external label `runbooks` of Prometheus, see prometheus.yml.example.
 groups:
@@ -17,7 +19,9 @@ groups:
     rules:
       # 25 s: a failover of 20 s, as seen by scrapes every 5 s, pages nobody.
       - alert: RegencyNoMasterAnswers
-        expr: absent(up{job="regency-master"} == 1)
+        expr: >-
+          max by (cluster) (up{job="regency-master"}) == 0
+          or label_replace(absent(up{job="regency-master"}), "job", "", "", "")
         for: 25s
         labels: { severity: critical }
         annotations:
@@ -29,14 +33,15 @@ groups:
 
       - alert: RegencyNoLeader
         expr: >-
-          (sum(regency_raft_is_leader) or vector(0)) == 0
-          and on() up{job="regency-master"} == 1
+          max by (cluster) (up{job="regency-master"}) == 1
+          unless on(cluster) regency_raft_is_leader > 0
         for: 25s
         labels: { severity: critical }
         annotations:
           summary: >-
             no leader, or the leader cannot commit
-            {{- range query "max by (reason) (regency_raft_write_outage) == 1" }} ({{ .Labels.reason }}){{ end }}
+            {{- range printf "max by (reason) (regency_raft_write_outage{cluster=%q}) == 1" $labels.cluster | query }}
+            ({{ .Labels.reason }}){{ end }}
           description: >-
             Writes fail with 503; running tasks go on. `regency status` names the masters that are missing or have a
             full disk. A majority must be up, reach each other on the raft port, and have free disk space.
@@ -45,8 +50,8 @@ groups:
       # The leader reports no problem, but nothing is committed: an idle leader commits an entry every 5 s.
       - alert: RegencyWriteOutage
         expr: >-
-          min(regency_raft_newest_entry_age_seconds) > 20
-          and on() sum(regency_raft_is_leader) > 0
+          min by (cluster) (regency_raft_newest_entry_age_seconds) > 20
+          and on(cluster) sum by (cluster) (regency_raft_is_leader) > 0
         for: 10s
         labels: { severity: critical }
         annotations:
@@ -58,11 +63,14 @@ groups:
 
       - record: regency:outage:firing
         expr: >-
-          count(ALERTS{alertstate="firing",
+          count by (cluster) (ALERTS{alertstate="firing",
             alertname=~"RegencyNoMasterAnswers|RegencyNoLeader|RegencyWriteOutage"})
 
       - alert: RegencyTwoLeaders
-        expr: sum(regency_raft_is_leader) > 1 unless on() regency:outage:firing
+        expr: >-
+          sum by (cluster) (regency_raft_is_leader) > 1
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyTwoLeaders", alertstate="firing"})
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -73,7 +81,10 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/two-leaders.md'
 
       - alert: RegencyStatesDiffer
-        expr: max(regency_raft_state_differs) == 1 unless on() regency:outage:firing
+        expr: >-
+          max by (cluster) (regency_raft_state_differs) == 1
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyStatesDiffer", alertstate="firing"})
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -87,10 +98,12 @@ groups:
       # figures of the last minute hold.
       - alert: RegencyNoFailureTolerated
         expr: >-
-          (max(regency_autopilot_failure_tolerance) >= 0
-            or min(min_over_time(regency_autopilot_failure_tolerance[1m]))) < 1
-          and on() count(max by (node) (max_over_time(regency_autopilot_member_healthy[1m])) >= 0) > 1
-          unless on() regency:outage:firing
+          (max by (cluster) (regency_autopilot_failure_tolerance) >= 0
+            or min by (cluster) (min_over_time(regency_autopilot_failure_tolerance[1m]))) < 1
+          and on(cluster) count by (cluster) (max by (cluster, node)
+            (max_over_time(regency_autopilot_member_healthy[1m])) >= 0) > 1
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyNoFailureTolerated", alertstate="firing"})
         for: 15m
         labels: { severity: critical }
         annotations:
@@ -100,13 +113,21 @@ groups:
             Start or replace them now.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/no-failure-tolerated.md'
 
+      # Those that an operator has taken out of use do not count. Masters of 0.4.0 do not tell them apart.
+      - record: regency:agents:missed
+        expr: >-
+          max by (cluster) (regency_cluster_agents{state="unreachable"})
+            - max by (cluster) (regency_cluster_agents_unreachable_out_of_use)
+          or max by (cluster) (regency_cluster_agents{state="unreachable"})
+
       # A single agent is a ticket, however small the cluster is.
       - alert: RegencyManyAgentsUnreachable
         expr: >-
-          max(regency_cluster_agents{state="unreachable"}) > 1
-          and max(regency_cluster_agents{state="unreachable"})
-            >= 0.1 * sum(max by (state) (regency_cluster_agents{state!="gone"}))
-          unless on() regency:outage:firing
+          regency:agents:missed > 1
+          and regency:agents:missed
+            >= 0.1 * sum by (cluster) (max by (cluster, state) (regency_cluster_agents{state!="gone"}))
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyManyAgentsUnreachable", alertstate="firing"})
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -118,7 +139,7 @@ groups:
 
       # All masters refuse it alike: one alert.
       - alert: RegencyPoisonEntry
-        expr: max(increase(regency_raft_poison_entries_total[15m])) > 0
+        expr: max by (cluster) (increase(regency_raft_poison_entries_total[15m])) > 0
         labels: { severity: critical }
         annotations:
           summary: a log entry violated an invariant and was refused on all masters
@@ -130,7 +151,8 @@ groups:
       # By the last value, and also during an outage: Prometheus itself refuses an expired certificate.
       - alert: RegencyCertificateExpired
         expr: >-
-          count(count by (instance) ((last_over_time(regency_tls_expiry_timestamp_seconds[1h]) > 0) < time()))
+          count by (cluster) (count by (cluster, instance) (
+            (last_over_time(regency_tls_expiry_timestamp_seconds[1h]) > 0) < time()))
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -140,19 +162,39 @@ groups:
             them over the old files; no restart is needed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/certificate-expired.md'
 
+      # For rules of your own.
       - record: regency:page:firing
-        expr: count(ALERTS{alertstate="firing", severity="critical", alertname=~"Regency.+"})
+        expr: count by (cluster) (ALERTS{alertstate="firing", severity="critical", alertname=~"Regency.+"})
+
+      # The pages that explain the fault of one master.
+      - record: regency:masters_page:firing
+        expr: >-
+          count by (cluster) (ALERTS{alertstate="firing",
+            alertname=~"RegencyNoFailureTolerated|RegencyStatesDiffer|RegencyCertificateExpired"})
+          or regency:outage:firing
+
+      # 1 while a leader commits, else 0.
+      - record: regency:writes:available
+        expr: >-
+          (max by (cluster) (regency_raft_is_leader)
+            unless on(cluster) min by (cluster) (regency_raft_newest_entry_age_seconds) > 20) > bool 0
+          or max by (cluster) (up{job="regency-master"}) * 0
 
   - name: regency-tickets
     interval: 15s
     rules:
-      # Only the leader exports problems. Until one has led for a minute, those of the last minute still count, so that
-      # a change of leader neither ends an alert nor makes it wait again.
+      # Only the leader exports problems. Until one has led for a minute, the earlier ones still count, so that neither
+      # a change of leader nor an outage ends an alert or makes it wait again.
       - record: regency:problem:present
         expr: >-
-          max by (problem, subject) (regency_master_problem)
-          or (max by (problem, subject) (last_over_time(regency_master_problem[1m]))
-            unless on() (regency_raft_is_leader == 1 and min_over_time(regency_raft_is_leader[1m]) == 1))
+          max by (cluster, problem, subject, role) (regency_master_problem_role)
+          or on(cluster, problem, subject) max by (cluster, problem, subject) (regency_master_problem)
+          or on(cluster, problem, subject) (
+            (max by (cluster, problem, subject, role) (last_over_time(regency_master_problem_role[1m]))
+              or on(cluster, problem, subject)
+                max by (cluster, problem, subject) (last_over_time(regency_master_problem[1m]))
+              or on(cluster, problem, subject) (regency:problem:present and on(cluster) up{job="regency-master"}))
+            unless on(cluster) (regency_raft_is_leader == 1 and min_over_time(regency_raft_is_leader[1m]) == 1))
 
       # Prometheus keeps the last list of targets that it had from a dead master, which names that master
       # (https://prometheus.io/docs/prometheus/latest/http_sd/). A target that is down while all members are healthy and
@@ -161,12 +203,16 @@ groups:
         expr: >-
           up{job="regency-master"} == 0
           and (regency:master:removed
-            or (up and on() max(regency_autopilot_healthy) == 1
-              and on() sum(up{job="regency-master"}) >= count(max by (node) (regency_autopilot_member_healthy) >= 0)))
+            or (up and on(cluster) max by (cluster) (regency_autopilot_healthy) == 1
+              and on(cluster) sum by (cluster) (up{job="regency-master"}) >= count by (cluster) (max by (cluster, node)
+                (regency_autopilot_member_healthy) >= 0)))
 
       # Time for a restart.
       - alert: RegencyMasterDown
-        expr: up{job="regency-master"} == 0 unless regency:master:removed unless on() regency:page:firing
+        expr: >-
+          up{job="regency-master"} == 0 unless regency:master:removed
+          unless on(cluster) (regency:masters_page:firing
+            unless on(cluster) ALERTS{alertname="RegencyMasterDown", alertstate="firing"})
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -176,7 +222,10 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/master-down.md'
 
       - alert: RegencyDiskLow
-        expr: regency_raft_disk_low == 1 unless on() regency:page:firing
+        expr: >-
+          regency_raft_disk_low == 1
+          unless on(cluster) (regency:masters_page:firing
+            unless on(cluster) ALERTS{alertname="RegencyDiskLow", alertstate="firing"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -191,7 +240,6 @@ groups:
         expr: >-
           predict_linear(regency_raft_disk_free_bytes[1h], 4 * 3600) < regency_raft_disk_reserve_bytes
           and regency_raft_disk_low == 0
-          unless on() regency:page:firing
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -202,7 +250,10 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/disk-fills-up.md'
 
       - alert: RegencyOneWayLink
-        expr: max by (subject) (regency:problem:present{problem="one-way-link"}) unless on() regency:page:firing
+        expr: >-
+          max by (cluster, subject) (regency:problem:present{problem="one-way-link"})
+          unless on(cluster) (regency:masters_page:firing
+            unless on(cluster) ALERTS{alertname="RegencyOneWayLink", alertstate="firing"})
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -213,7 +264,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/one-way-link.md'
 
       - alert: RegencyClocksDiffer
-        expr: max by (subject) (regency:problem:present{problem="clocks-differ"}) unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="clocks-differ"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -226,12 +277,14 @@ groups:
       # By entries where there are writes, by time where there are few. Behind a one-way link the log does not grow.
       - alert: RegencyMasterBehind
         expr: >-
-          (scalar(max(regency_raft_last_log_index)) - regency_raft_applied_index > 10000
-          or regency_raft_newest_entry_age_seconds > 60 + scalar(min(regency_raft_newest_entry_age_seconds)))
-          unless on(instance) regency_raft_disk_low == 1
-          unless on(instance) (changes(regency_raft_last_log_index[1m]) == 0
-            and on() regency:problem:present{problem="one-way-link"})
-          unless on() regency:page:firing
+          (max by (cluster) (regency_raft_last_log_index) - on(cluster) group_right() regency_raft_applied_index > 10000
+            or regency_raft_newest_entry_age_seconds
+              > on(cluster) group_left() 60 + min by (cluster) (regency_raft_newest_entry_age_seconds))
+          unless on(cluster, instance) regency_raft_disk_low == 1
+          unless on(cluster, instance) (changes(regency_raft_last_log_index[1m]) == 0
+            and on(cluster) regency:problem:present{problem="one-way-link"})
+          unless on(cluster) (regency:masters_page:firing
+            unless on(cluster) ALERTS{alertname="RegencyMasterBehind", alertstate="firing"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -244,19 +297,21 @@ groups:
       # Other masters than the leader export NaN, which max ignores.
       - record: regency:member:unhealthy
         expr: >-
-          max by (node) (regency_autopilot_member_healthy) < 1
-          unless on(node)
+          max by (cluster, node) (regency_autopilot_member_healthy) < 1
+          unless on(cluster, node)
             label_replace(regency:problem:present{problem="one-way-link"}, "node", "$1", "subject", "master (.+)")
 
       # What the leader sees and no alert above explains.
       - alert: RegencyMemberUnhealthy
         expr: >-
           regency:member:unhealthy
-          and on() count(regency:member:unhealthy)
-            > (count(count by (instance) ((up{job="regency-master"} == 0 unless regency:master:removed)
+          unless on(cluster) (count by (cluster) (regency:member:unhealthy)
+            <= count by (cluster) (count by (cluster, instance) (
+              (up{job="regency-master"} == 0 unless regency:master:removed)
               or regency_raft_disk_low == 1
-              or ALERTS{alertname="RegencyMasterBehind", alertstate="firing"})) or vector(0))
-          unless on() regency:page:firing
+              or ALERTS{alertname="RegencyMasterBehind", alertstate="firing"})))
+          unless on(cluster) (regency:masters_page:firing
+            unless on(cluster) ALERTS{alertname="RegencyMemberUnhealthy", alertstate="firing"})
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -268,8 +323,9 @@ groups:
 
       - alert: RegencyLeaderChangesOften
         expr: >-
-          max(increase(regency_raft_leader_changes_total[15m])) >= 4
-          unless on() regency:page:firing
+          max by (cluster) (increase(regency_raft_leader_changes_total[15m])) >= 4
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyLeaderChangesOften", alertstate="firing"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -282,8 +338,9 @@ groups:
       - alert: RegencyLogSyncSlow
         expr: >-
           histogram_quantile(0.99,
-            sum by (le, instance) (rate(regency_raft_log_sync_seconds_bucket[5m]))) > 0.1
-          unless on() regency:page:firing
+            sum by (cluster, le, instance) (rate(regency_raft_log_sync_seconds_bucket[5m]))) > 0.1
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyLogSyncSlow", alertstate="firing"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -296,9 +353,9 @@ groups:
       - alert: RegencyCommitsSlow
         expr: >-
           histogram_quantile(0.99,
-            sum by (le) (rate(regency_raft_commit_seconds_bucket[5m]))) > 0.25
-          unless on() ALERTS{alertname="RegencyLogSyncSlow", alertstate="firing"}
-          unless on() regency:page:firing
+            sum by (cluster, le) (rate(regency_raft_commit_seconds_bucket[5m]))) > 0.25
+          unless on(cluster) ((regency:outage:firing or ALERTS{alertname="RegencyLogSyncSlow", alertstate="firing"})
+            unless on(cluster) ALERTS{alertname="RegencyCommitsSlow", alertstate="firing"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -308,7 +365,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/commits-slow.md'
 
       - alert: RegencyPeerRefused
-        expr: increase(regency_raft_refused_peers_total[10m]) > 0 unless on() regency:page:firing
+        expr: increase(regency_raft_refused_peers_total[10m]) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -321,7 +378,8 @@ groups:
       - alert: RegencyOverloaded
         expr: >-
           avg_over_time(regency_master_overloaded[10m]) > 0.8
-          unless on() regency:page:firing
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyOverloaded", alertstate="firing"})
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -331,9 +389,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/overloaded.md'
 
       - alert: RegencyOpenFilesLow
-        expr: >-
-          regency_master_agent_connections / regency_master_agent_connections_limit > 0.8
-          unless on() regency:page:firing
+        expr: regency_master_agent_connections / regency_master_agent_connections_limit > 0.8
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -346,10 +402,11 @@ groups:
       # Masters of 0.1.0 have no build metric, and count as one version without labels.
       - alert: RegencyVersionsDiffer
         expr: >-
-          count(count by (version, feature_level) (
-            regency_build_info{component="master"} or on(instance) regency_raft_is_leader
+          count by (cluster) (count by (cluster, version, feature_level) (
+            regency_build_info{component="master"} or on(cluster, instance) regency_raft_is_leader
           )) > 1
-          unless on() regency:page:firing
+          unless on(cluster) (ALERTS{alertname="RegencyTwoLeaders", alertstate="firing"}
+            unless on(cluster) ALERTS{alertname="RegencyVersionsDiffer", alertstate="firing"})
         for: 6h
         labels: { severity: warning }
         annotations:
@@ -361,8 +418,9 @@ groups:
 
       - alert: RegencyAgentUnreachable
         expr: >-
-          max by (subject) (regency:problem:present{problem="agent-unreachable"})
-          unless on() regency:page:firing
+          max by (cluster, subject) (regency:problem:present{problem="agent-unreachable"})
+          unless on(cluster) (ALERTS{alertname="RegencyManyAgentsUnreachable", alertstate="firing"}
+            unless on(cluster) ALERTS{alertname="RegencyAgentUnreachable", alertstate="firing"})
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -373,8 +431,26 @@ groups:
             Start the agent again with the same work directory, or mark it gone if its machine is lost.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-unreachable.md'
 
+      # 1 for an agent that has been scraped before.
+      - record: regency:agent:seen
+        expr: up{job="regency-agent"} == 1 or (up{job="regency-agent"} + 1 and regency:agent:seen)
+
+      # The alerts of disks, Docker and discovery depend on these scrapes. Unreachable agents have their own alert.
+      - alert: RegencyAgentsNotScraped
+        expr: >-
+          count by (cluster) (up{job="regency-agent"} == 0 and regency:agent:seen)
+            - max by (cluster) (regency_cluster_agents{state="unreachable"}) > 0
+          unless on(cluster) (regency:masters_page:firing
+            unless on(cluster) ALERTS{alertname="RegencyAgentsNotScraped", alertstate="firing"})
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Prometheus no longer reaches {{ $value }} agents that the masters reach
+          description: Their disks, Docker and discovery raise no alerts. The targets page of Prometheus shows the error.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agents-not-scraped.md'
+
       - alert: RegencyAgentDiskFault
-        expr: regency_agent_faults{fault=~"disk-.*"} == 1 unless on() regency:page:firing
+        expr: regency_agent_faults{fault=~"disk-.*"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -383,7 +459,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-disk-fault.md'
 
       - alert: RegencyAgentUnfit
-        expr: regency_agent_faults{fault!~"disk-.*|docker-.*"} == 1 unless on() regency:page:firing
+        expr: regency_agent_faults{fault!~"disk-.*|docker-.*"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -392,7 +468,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-unfit.md'
 
       - alert: RegencyAgentStepOverdue
-        expr: regency_agent_steps_overdue > 0 unless on() regency:page:firing
+        expr: regency_agent_steps_overdue > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -401,7 +477,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-step-overdue.md'
 
       - alert: RegencyDockerUnreachable
-        expr: regency_agent_docker_unreachable == 1 unless on() regency:page:firing
+        expr: regency_agent_docker_unreachable == 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -412,7 +488,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/docker-unreachable.md'
 
       - alert: RegencyDiscoveryMissing
-        expr: regency_agent_discovery_notices{kind="discovery-missing"} == 1 unless on() regency:page:firing
+        expr: regency_agent_discovery_notices{kind="discovery-missing"} == 1
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -421,7 +497,10 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-missing.md'
 
       - alert: RegencyDiscoveryStale
-        expr: regency_agent_discovery_notices{kind="discovery-stale"} == 1 unless on() regency:page:firing
+        expr: >-
+          regency_agent_discovery_notices{kind="discovery-stale"} == 1
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyDiscoveryStale", alertstate="firing"})
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -430,7 +509,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-stale.md'
 
       - alert: RegencyDiscoveryPorts
-        expr: regency_agent_discovery_notices{kind="discovery-ports"} == 1 unless on() regency:page:firing
+        expr: regency_agent_discovery_notices{kind="discovery-ports"} == 1
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -439,7 +518,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-ports.md'
 
       - alert: RegencyDiscoveryOutdated
-        expr: regency_agent_discovery_notices{kind="discovery-outdated"} == 1 unless on() regency:page:firing
+        expr: regency_agent_discovery_notices{kind="discovery-outdated"} == 1
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -449,9 +528,7 @@ groups:
 
       # One task that ends like this is its framework's affair; one that is started again each time wastes the cluster.
       - alert: RegencyLimitsExceeded
-        expr: >-
-          sum by (limit) (increase(regency_agent_limits_exceeded_total[15m])) >= 5
-          unless on() regency:page:firing
+        expr: sum by (cluster, limit) (increase(regency_agent_limits_exceeded_total[15m])) >= 5
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -461,9 +538,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/limits-exceeded.md'
 
       - alert: RegencyAgentStateMismatch
-        expr: >-
-          sum(increase(regency_master_agent_digest_mismatches_total[1h])) > 0
-          unless on() regency:page:firing
+        expr: sum by (cluster) (increase(regency_master_agent_digest_mismatches_total[1h])) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -474,9 +549,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-state-mismatch.md'
 
       - alert: RegencyFrameworkDeclinesAll
-        expr: >-
-          max(regency_master_frameworks_declining) > 0
-          unless on() regency:page:firing
+        expr: max by (cluster) (regency_master_frameworks_declining) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -488,9 +561,10 @@ groups:
 
       - alert: RegencyRoleWaits
         expr: >-
-          max by (role) (regency_role_waiting_seconds) > 15 * 60
-          unless on() ALERTS{alertname="RegencyFrameworkDeclinesAll", alertstate="firing"}
-          unless on() regency:page:firing
+          max by (cluster, role) (regency_role_waiting_seconds) > 15 * 60
+          unless on(cluster) (
+            (regency:outage:firing or ALERTS{alertname="RegencyFrameworkDeclinesAll", alertstate="firing"})
+            unless on(cluster) ALERTS{alertname="RegencyRoleWaits", alertstate="firing"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -502,9 +576,9 @@ groups:
       # Before its stream is closed.
       - alert: RegencyFrameworkReadsSlowly
         expr: >-
-          max(regency_master_framework_stream_bytes_max / regency_master_framework_stream_limit_bytes) > 0.5
-          unless on() sum(increase(regency_master_framework_streams_too_slow_total[10m])) > 0
-          unless on() regency:page:firing
+          max by (cluster) (regency_master_framework_stream_bytes_max / regency_master_framework_stream_limit_bytes)
+            > 0.5
+          unless on(cluster) sum by (cluster) (increase(regency_master_framework_streams_too_slow_total[10m])) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -515,9 +589,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/framework-reads-slowly.md'
 
       - alert: RegencyFrameworkTooSlow
-        expr: >-
-          increase(regency_master_framework_streams_too_slow_total[10m]) > 0
-          unless on() regency:page:firing
+        expr: increase(regency_master_framework_streams_too_slow_total[10m]) > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -529,8 +601,9 @@ groups:
 
       - alert: RegencyUpdatesUnacknowledged
         expr: >-
-          max(regency_cluster_update_age_max_seconds) > 10 * 60
-          unless on() regency:page:firing
+          max by (cluster) (regency_cluster_update_age_max_seconds) > 10 * 60
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyUpdatesUnacknowledged", alertstate="firing"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -546,12 +619,16 @@ groups:
 
       # One alert for all that were made together. It names the three processes whose certificates expire first.
       - alert: RegencyCertificateExpires
-        expr: min by (certificate) (regency:certificate:seconds_left) unless on() regency:page:firing
+        expr: >-
+          min by (cluster, certificate) (regency:certificate:seconds_left)
+          unless on(cluster) (ALERTS{alertname="RegencyCertificateExpired", alertstate="firing"}
+            unless on(cluster) ALERTS{alertname="RegencyCertificateExpires", alertstate="firing"})
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: >-
-            {{ $all := printf "regency:certificate:seconds_left{certificate=%q}" $labels.certificate -}}
+            {{ $all := printf "regency:certificate:seconds_left{cluster=%q, certificate=%q}"
+            $labels.cluster $labels.certificate -}}
             the certificate ({{ $labels.certificate }}) of
             {{ range $i, $one := printf "bottomk(3, %s)" $all | query | sortByLabel "instance" -}}
             {{ if $i }}, {{ end }}{{ $one.Labels.instance }}{{ end -}}
@@ -564,8 +641,9 @@ groups:
       # Time to copy a file to all of them.
       - alert: RegencyAclsDiffer
         expr: >-
-          count(count_values("digest", regency_acls_digest{job="regency-master"})) > 1
-          unless on() regency:page:firing
+          count by (cluster) (count_values by (cluster) ("digest", regency_acls_digest{job="regency-master"})) > 1
+          unless on(cluster) (ALERTS{alertname="RegencyTwoLeaders", alertstate="firing"}
+            unless on(cluster) ALERTS{alertname="RegencyAclsDiffer", alertstate="firing"})
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -575,9 +653,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/acls-differ.md'
 
       - alert: RegencyFileInvalid
-        expr: >-
-          (regency_tls_files_invalid > 0 or regency_access_files_invalid > 0)
-          unless on() regency:page:firing
+        expr: (regency_tls_files_invalid > 0 or regency_access_files_invalid > 0)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -587,9 +663,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/file-invalid.md'
 
       - alert: RegencySecretUnreadable
-        expr: >-
-          max by (subject) (regency:problem:present{problem="secret-unreadable"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="secret-unreadable"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -599,9 +673,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/secret-unreadable.md'
 
       - alert: RegencyFlagsDiffer
-        expr: >-
-          max by (subject) (regency:problem:present{problem="flags-differ"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="flags-differ"})
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -610,9 +682,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/flags-differ.md'
 
       - alert: RegencyForeignPeer
-        expr: >-
-          max by (subject) (regency:problem:present{problem="foreign-peer"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="foreign-peer"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -621,9 +691,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/foreign-peer.md'
 
       - alert: RegencyAgentRefused
-        expr: >-
-          max by (subject) (regency:problem:present{problem="agent-refused"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="agent-refused"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -632,9 +700,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-refused.md'
 
       - alert: RegencyAgentOutboxStalled
-        expr: >-
-          max by (subject) (regency:problem:present{problem="agent-outbox-stalled"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="agent-outbox-stalled"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -644,8 +710,9 @@ groups:
 
       - alert: RegencyLeaderIsolated
         expr: >-
-          max by (subject) (regency:problem:present{problem="leader-isolated"})
-          unless on() regency:page:firing
+          max by (cluster, subject) (regency:problem:present{problem="leader-isolated"})
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyLeaderIsolated", alertstate="firing"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -655,8 +722,9 @@ groups:
 
       - alert: RegencyLeaderSlow
         expr: >-
-          max by (subject) (regency:problem:present{problem="leader-slow"})
-          unless on() regency:page:firing
+          max by (cluster, subject) (regency:problem:present{problem="leader-slow"})
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyLeaderSlow", alertstate="firing"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -665,9 +733,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/leader-slow.md'
 
       - alert: RegencyNameLookupsFail
-        expr: >-
-          max by (subject) (regency:problem:present{problem="name-lookups-fail"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="name-lookups-fail"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -677,8 +743,9 @@ groups:
 
       - alert: RegencyForwardingFails
         expr: >-
-          max by (subject) (regency:problem:present{problem="forwarding-fails"})
-          unless on() regency:page:firing
+          max by (cluster, subject) (regency:problem:present{problem="forwarding-fails"})
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyForwardingFails", alertstate="firing"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -688,8 +755,9 @@ groups:
 
       - alert: RegencyBackupOld
         expr: >-
-          max by (subject) (regency:problem:present{problem="backup-old"})
-          unless on() regency:page:firing
+          max by (cluster, subject) (regency:problem:present{problem="backup-old"})
+          unless on(cluster) (regency:outage:firing
+            unless on(cluster) ALERTS{alertname="RegencyBackupOld", alertstate="firing"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -698,9 +766,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/backup-old.md'
 
       - alert: RegencyHistoryPruned
-        expr: >-
-          max by (subject) (regency:problem:present{problem="history-pruned"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="history-pruned"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -709,9 +775,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/history-pruned.md'
 
       - alert: RegencySecretStoreFillsUp
-        expr: >-
-          max by (subject) (regency:problem:present{problem="secret-store-fills-up"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="secret-store-fills-up"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -720,9 +784,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/secret-store-fills-up.md'
 
       - alert: RegencyDocumentUnreadable
-        expr: >-
-          max by (subject) (regency:problem:present{problem="document-unreadable"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="document-unreadable"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -731,9 +793,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/document-unreadable.md'
 
       - alert: RegencyInsecureListener
-        expr: >-
-          sum by (job) (regency_insecure) > 0
-          unless on() regency:page:firing
+        expr: sum by (cluster, job) (regency_insecure) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -742,10 +802,18 @@ groups:
             Their logs name the flags that are missing. Add them, or acknowledge the risk with --insecure.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/insecure-listener.md'
 
+      # 1 while an instance serves; absent while the app is scaled to 0.
+      - record: regency:app:available
+        expr: >-
+          max by (cluster, app, role) (regency_app_instances{state="serving"}) > bool 0
+          and on(cluster, app, role) regency_app_instances{state="wanted"} > 0
+
+      # The short lives of an app that keeps failing do not end it.
       - alert: RegencyServiceDown
         expr: >-
-          max by (subject) (regency:problem:present{problem="service-down"})
-          unless on() regency:page:firing
+          max by (cluster, subject, role) (regency:problem:present{problem="service-down"})
+          or (max by (cluster, subject, role) (regency:problem:present{problem="service-failing"})
+            and on(cluster, subject) ALERTS{alertname="RegencyServiceDown", alertstate="firing"})
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -756,12 +824,12 @@ groups:
             `regency service status APP` says why instances are not launched, or how they failed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-down.md'
 
-      # One ticket for an app that is down because it fails.
+      # No second ticket for an app that is known to be down.
       - alert: RegencyServiceFailing
         expr: >-
-          max by (subject) (regency:problem:present{problem="service-failing"})
-          unless on(subject) ALERTS{alertname="RegencyServiceDown", alertstate="firing"}
-          unless on() regency:page:firing
+          max by (cluster, subject, role) (regency:problem:present{problem="service-failing"})
+          unless on(cluster, subject) (ALERTS{alertname="RegencyServiceDown", alertstate="firing"}
+            unless on(cluster, subject) ALERTS{alertname="RegencyServiceFailing", alertstate="firing"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -773,9 +841,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-failing.md'
 
       - alert: RegencyDeploymentStalled
-        expr: >-
-          max by (subject) (regency:problem:present{problem="deployment-stalled"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="deployment-stalled"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -787,7 +853,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/deployment-stalled.md'
 
       - alert: RegencyDocumentsFillUp
-        expr: max(regency_cluster_documents_used_ratio) > 0.85 unless on() regency:page:firing
+        expr: max by (cluster) (regency_cluster_documents_used_ratio) > 0.85
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -797,9 +863,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/documents-fill-up.md'
 
       - alert: RegencyServiceDegraded
-        expr: >-
-          max by (subject) (regency:problem:present{problem="service-degraded"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="service-degraded"})
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -809,9 +873,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-degraded.md'
 
       - alert: RegencyDrainUnfinished
-        expr: >-
-          max by (subject) (regency:problem:present{problem="drain-unfinished"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="drain-unfinished"})
         for: 60m
         labels: { severity: warning }
         annotations:
@@ -821,9 +883,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/drain-unfinished.md'
 
       - alert: RegencyUpstreamUnknown
-        expr: >-
-          max by (subject) (regency:problem:present{problem="upstream-unknown"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="upstream-unknown"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -832,9 +892,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/upstream-unknown.md'
 
       - alert: RegencyRouteUnpublished
-        expr: >-
-          max by (subject) (regency:problem:present{problem="route-unpublished"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="route-unpublished"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -843,9 +901,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/route-unpublished.md'
 
       - alert: RegencyServiceHeld
-        expr: >-
-          max by (subject) (regency:problem:present{problem="service-held"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="service-held"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -855,9 +911,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-held.md'
 
       - alert: RegencyServiceOrphans
-        expr: >-
-          max by (subject) (regency:problem:present{problem="service-orphans"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="service-orphans"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -867,9 +921,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-orphans.md'
 
       - alert: RegencyVolumeLost
-        expr: >-
-          max by (subject) (regency:problem:present{problem="volume-lost"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="volume-lost"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -879,9 +931,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/volume-lost.md'
 
       - alert: RegencyServiceSetAside
-        expr: >-
-          max by (subject) (regency:problem:present{problem="service-set-aside"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="service-set-aside"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -893,9 +943,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-set-aside.md'
 
       - alert: RegencyJobFailed
-        expr: >-
-          max by (subject) (regency:problem:present{problem="job-failed"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="job-failed"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -907,9 +955,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-failed.md'
 
       - alert: RegencyJobMissed
-        expr: >-
-          max by (subject) (regency:problem:present{problem="job-missed"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="job-missed"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -921,9 +967,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-missed.md'
 
       - alert: RegencyJobWaiting
-        expr: >-
-          max by (subject) (regency:problem:present{problem="job-waiting"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="job-waiting"})
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -932,10 +976,17 @@ groups:
             It has been waiting for resources for over an hour.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-waiting.md'
 
+      - alert: RegencyJobStalled
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="job-stalled"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'job {{ $labels.subject }} does not succeed'
+          description: A run hangs or keeps failing. `regency job status ID` names it.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-stalled.md'
+
       - alert: RegencyJobBlocked
-        expr: >-
-          max by (subject) (regency:problem:present{problem="job-blocked"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="job-blocked"})
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -947,9 +998,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-blocked.md'
 
       - alert: RegencyJobSetAside
-        expr: >-
-          max by (subject) (regency:problem:present{problem="job-set-aside"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="job-set-aside"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -961,7 +1010,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-set-aside.md'
 
       - alert: RegencyJobStoreFillsUp
-        expr: max(regency_cluster_job_store_used_ratio) > 0.85 unless on() regency:page:firing
+        expr: max by (cluster) (regency_cluster_job_store_used_ratio) > 0.85
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -971,9 +1020,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-store-fills-up.md'
 
       - alert: RegencyGuaranteeUnmet
-        expr: >-
-          max by (subject) (regency:problem:present{problem="guarantee-unmet"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="guarantee-unmet"})
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -985,9 +1032,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/guarantee-unmet.md'
 
       - alert: RegencyScalingAtMaximum
-        expr: >-
-          max by (subject) (regency:problem:present{problem="scaling-at-maximum"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="scaling-at-maximum"})
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -997,9 +1042,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/scaling-at-maximum.md'
 
       - alert: RegencyLoadUnknown
-        expr: >-
-          max by (subject) (regency:problem:present{problem="load-unknown"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="load-unknown"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -1009,9 +1052,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/load-unknown.md'
 
       - alert: RegencyMachinesMissing
-        expr: >-
-          max by (subject) (regency:problem:present{problem="machines-missing"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="machines-missing"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -1021,9 +1062,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/machines-missing.md'
 
       - alert: RegencyMachineProgramFails
-        expr: >-
-          max by (subject) (regency:problem:present{problem="machine-program-fails"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="machine-program-fails"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -1033,9 +1072,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/machine-program-fails.md'
 
       - alert: RegencyRestoreWaits
-        expr: >-
-          max by (subject) (regency:problem:present{problem="restore-waits"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="restore-waits"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -1045,9 +1082,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/restore-waits.md'
 
       - alert: RegencyJobOrphans
-        expr: >-
-          max by (subject) (regency:problem:present{problem="job-orphans"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject, role) (regency:problem:present{problem="job-orphans"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -1057,9 +1092,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-orphans.md'
 
       - alert: RegencyMachineOrphans
-        expr: >-
-          max by (subject) (regency:problem:present{problem="machine-orphans"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="machine-orphans"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -1069,9 +1102,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/machine-orphans.md'
 
       - alert: RegencyPeerClusterUnreachable
-        expr: >-
-          max by (subject) (regency:problem:present{problem="peer-cluster-unreachable"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="peer-cluster-unreachable"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -1081,9 +1112,7 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/peer-cluster-unreachable.md'
 
       - alert: RegencyPeerClustersInvalid
-        expr: >-
-          max by (subject) (regency:problem:present{problem="peer-clusters-invalid"})
-          unless on() regency:page:firing
+        expr: max by (cluster, subject) (regency:problem:present{problem="peer-clusters-invalid"})
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -1091,3 +1120,34 @@ groups:
           description: >-
             The last valid file stays in force, and a restart would fail. `regency status` gives the cause.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/peer-clusters-invalid.md'
+
+  # Shares of time, for objectives. That of an app needs the job `regency-master-workloads`.
+  - name: regency-availability
+    interval: 1m
+    rules:
+      - record: regency:writes:availability_1h
+        expr: avg_over_time(regency:writes:available[1h])
+      - record: regency:writes:availability_1d
+        expr: avg_over_time(regency:writes:availability_1h[1d])
+
+      - record: regency:app:availability_1h
+        expr: avg_over_time(regency:app:available[1h])
+
+      # For an objective of 99.9 %: in an hour 2 % of a month's budget went, or in a day 10 %. It tells of outages that
+      # are each too short to page. The second condition of each ends it when the loss has stopped.
+      - alert: RegencyWritesBudgetBurns
+        expr: >-
+          ((1 - regency:writes:availability_1h > 14.4 * 0.001
+              and on(cluster) min_over_time(regency:writes:available[15m]) == 0
+              and on(cluster) regency:writes:available offset 1h)
+            or (1 - regency:writes:availability_1d > 3 * 0.001
+              and on(cluster) regency:writes:availability_1h < 1 - 3 * 0.001
+              and on(cluster) regency:writes:available offset 1d))
+          unless on(cluster) (max_over_time(regency:outage:firing[2h])
+            unless on(cluster) ALERTS{alertname="RegencyWritesBudgetBurns", alertstate="firing"})
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: writes failed {{ $value | humanizePercentage }} of the time
+          description: Short outages add up. `regency status --leader-changes` lists them.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/writes-budget-burns.md'

@@ -326,10 +326,12 @@ tests:
         eval_time: 16m15s
         exp_samples:
           - { labels: '{alertname="RegencyNoFailureTolerated"}', value: 1 }
+          - { labels: '{alertname="RegencyMasterDown"}', value: 1 }
       - expr: *firing
         eval_time: 19m45s
         exp_samples:
           - { labels: '{alertname="RegencyNoFailureTolerated"}', value: 1 }
+          - { labels: '{alertname="RegencyMasterDown"}', value: 1 }
       - { expr: *firing, eval_time: 20m15s }
       - { expr: *firing, eval_time: 25m }
 
@@ -367,6 +369,7 @@ tests:
         eval_time: 15m30s
         exp_samples:
           - { labels: '{alertname="RegencyNoFailureTolerated"}', value: 1 }
+          - { labels: '{alertname="RegencyDiskLow"}', value: 1 }
       - { expr: *firing, eval_time: 18m }
 
   # Two of twenty agents: a page. Later one of them: a ticket after ten minutes, counted from the page.
@@ -458,7 +461,7 @@ tests:
           - { labels: '{alertname="RegencyPoisonEntry"}', value: 1 }
       - { expr: *firing, eval_time: 18m }
 
-  # Many causes for tickets, and after 15 minutes a page of the cluster: the tickets are silent until it ends.
+  # Many causes for tickets, and after 15 minutes a page of the cluster: it ends none of them.
   - interval: 15s
     input_series:
       - { series: 'up{job="regency-master", instance="m1"}', values: 1x1000 }
@@ -502,12 +505,13 @@ tests:
           - { labels: '{alertname="RegencyMemberUnhealthy"}', value: 3 }
           - { labels: '{alertname="RegencyPeerRefused"}', value: 1 }
           - { labels: '{alertname="RegencyUpdatesUnacknowledged"}', value: 1 }
-      - expr: *firing
-        eval_time: 15m45s
-        exp_samples:
-          - { labels: '{alertname="RegencyNoLeader"}', value: 1 }
-      - expr: *firing
+      - expr: &tickets 'count(ALERTS{alertstate="firing", severity="warning"})'
+        eval_time: 14m45s
+        exp_samples: &all_tickets [{ labels: '{}', value: 13 }]
+      - { expr: *tickets, eval_time: 15m45s, exp_samples: *all_tickets }
+      - { expr: *tickets, eval_time: 24m45s, exp_samples: *all_tickets }
+      - { expr: *tickets, eval_time: 25m15s, exp_samples: *all_tickets }
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing", severity="critical"})'
         eval_time: 24m45s
         exp_samples:
           - { labels: '{alertname="RegencyNoLeader"}', value: 1 }
-      - { expr: *firing, eval_time: 25m15s }

@@ -106,7 +106,7 @@ tests:
                 Submissions are refused at 94 %, and due times are missed at 97 %. Stop runs that are not needed.
               runbook_url: deploy/runbooks/job-store-fills-up.md
 
-  # While a page fires, no ticket about jobs does.
+  # A page ends no ticket about jobs.
   - interval: 1m
     input_series:
       - { series: 'up{job="regency-master", instance="m1"}', values: 1x15 }
@@ -122,7 +122,8 @@ tests:
         eval_time: 11m
         exp_samples:
           - { labels: '{}', value: 5 }
-      - expr: count by (alertname) (ALERTS)
+      - expr: count by (severity) (ALERTS{alertstate="firing"})
         eval_time: 14m
         exp_samples:
-          - { labels: '{alertname="RegencyStatesDiffer"}', value: 1 }
+          - { labels: '{severity="critical"}', value: 1 }
+          - { labels: '{severity="warning"}', value: 5 }

@@ -89,6 +89,7 @@ tests:
         eval_time: 15m15s
         exp_samples:
           - { labels: '{alertname="RegencyNoFailureTolerated"}', value: 1 }
+          - { labels: '{alertname="RegencyMasterDown", instance="m2"}', value: 1 }
 
   # For 13 minutes the leader does not reach master 2, which falls behind and is unhealthy: one ticket. From the
   # seventh minute on master 3 is slow, which is another.

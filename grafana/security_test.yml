@@ -72,7 +72,8 @@ tests:
                 copy them over the old files; no restart is needed.
               runbook_url: deploy/runbooks/certificate-expired.md
     promql_expr_test:
-      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
+      # With the ticket that had warned of it.
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [{ labels: '{}', value: 2 }] }
       - { expr: ALERTS, eval_time: 31m }
 
   # One master gets the new ACLs 20 minutes late. Agents have their own.

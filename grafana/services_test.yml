@@ -107,7 +107,7 @@ tests:
                 Other apps are not affected. This is a bug: report it with the log of the leader.
               runbook_url: deploy/runbooks/service-set-aside.md
 
-  # An app is down because it fails: one ticket at a time.
+  # An app is down because it fails: the second ticket does not end the first.
   - interval: 1m
     input_series:
       - { series: 'up{job="regency-master", instance="m1"}', values: 1x12 }
@@ -123,6 +123,7 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="RegencyServiceDown", subject="/web"}', value: 1 }
+          - { labels: '{alertname="RegencyServiceFailing", subject="/web"}', value: 1 }
 
   # The leader is killed after 5 minutes, and the next one hands over after 11. Each successor names the app 30 s
   # later. The alert neither waits again nor ends in between.

@@ -30,7 +30,7 @@ class Dashboards(unittest.TestCase):
 
     def test_links_lead_to_dashboards_that_exist(self):
         known = {dashboard["uid"] for dashboard in self.dashboards.values()}
-        self.assertEqual(len(known), 8)
+        self.assertEqual(len(known), 10)
         # Released: bookmarks lead there.
         self.assertEqual(self.dashboards["regency.json"]["uid"], "regency-overview")
         linked = set(re.findall(r"/d/([\w-]+)", json.dumps(list(self.dashboards.values()))))

@@ -5,7 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// Labels that any series may have, from Prometheus or because of its type.
-const COMMON_LABELS: [&str; 6] = ["instance", "job", "le", "quantile", "__name__", "alertname"];
+const COMMON_LABELS: [&str; 7] = [
+    "cluster",
+    "instance",
+    "job",
+    "le",
+    "quantile",
+    "__name__",
+    "alertname",
+];
 /// The suffixes of a histogram's series.
 const HISTOGRAM_SUFFIXES: [&str; 3] = ["_bucket", "_sum", "_count"];
 
@@ -25,7 +33,7 @@ pub struct MetricSpec {
 pub struct Catalogue(pub BTreeMap<String, MetricSpec>);
 
 impl Catalogue {
-    /// Reads a section of the document, `Masters`, `Agents` or `Discovery`.
+    /// Reads a section of the document, `Masters`, `Agents`, `Discovery` or `Workloads`.
     ///
     /// # Panics
     /// When it is not there.
@@ -46,6 +54,7 @@ impl Catalogue {
         let mut all = Self::from_section("Masters");
         all.0.extend(Self::from_section("Agents").0);
         all.0.extend(Self::from_section("Discovery").0);
+        all.0.extend(Self::from_section("Workloads").0);
         all
     }
 

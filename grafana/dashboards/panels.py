@@ -24,7 +24,7 @@ SOURCE_NAME = "Regency"
 # As in prometheus.yml.example; `generate --runbooks` puts the real one in its place.
 RUNBOOKS = "https://git.example/regency/deploy/runbooks"
 # What all dashboards have, and links pass on.
-SHARED_VARIABLES = ("source", "master_job", "agent_job", "runbooks")
+SHARED_VARIABLES = ("source", "cluster", "master_job", "agent_job", "runbooks")
 
 
 def dashboard(uid: str, title: str, description: str, rows: Sequence[Row], variables: Sequence[Json] = ()) -> Json:
@@ -80,6 +80,7 @@ def dashboard(uid: str, title: str, description: str, rows: Sequence[Row], varia
                     "query": "prometheus",
                     "current": {"text": SOURCE_NAME, "value": SOURCE_NAME},
                 },
+                text_variable("cluster", "Cluster", ".*"),
                 *variables,
                 text_variable("master_job", "Master job", "regency-master"),
                 text_variable("agent_job", "Agent job", "regency-agent"),

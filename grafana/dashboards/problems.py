@@ -5,7 +5,7 @@ The conditions are those of the alerts in alerts.yml, without the time for which
 
 from dataclasses import dataclass
 
-from .queries import AGENT, MASTER, UP, cluster, subjects
+from .queries import AGENT, CLUSTER, MASTER, UP, cluster, subjects
 
 CLUSTER_UID, FRAMEWORKS_UID, MASTER_UID = "regency-overview", "regency-frameworks", "regency-master"
 CONTAINERS_UID, JOBS_UID, SERVICES_UID = "regency-containers", "regency-jobs", "regency-services"
@@ -68,7 +68,7 @@ def _first(series: str) -> str:
 
 def _expiring(certificate: str, condition: str) -> str:
     """Processes by the seconds that are left of a certificate. Those with an expired one are not scraped any more."""
-    expiry = f'regency_tls_expiry_timestamp_seconds{{job=~"$master_job|$agent_job"{certificate}}}'
+    expiry = f'regency_tls_expiry_timestamp_seconds{{job=~"$master_job|$agent_job", {CLUSTER}{certificate}}}'
     return _first(f"min by (instance) (last_over_time({expiry}[1h]) > 0) - time() {condition}")
 
 
@@ -84,6 +84,7 @@ _MEMBERS = f"count({cluster('regency_autopilot_member_healthy', by='node')} >= 0
 _ONE_WAY = subjects("one-way-link")
 _SLOW_SYNC = f"{_p99('regency_raft_log_sync_seconds', 'le, instance')} > 0.1"
 _UNREACHABLE = cluster("regency_cluster_agents", where='state="unreachable"')
+_MISSED = f"({_UNREACHABLE} - ({cluster('regency_cluster_agents_unreachable_out_of_use')} or vector(0)))"
 _KNOWN = "sum(" + cluster("regency_cluster_agents", by="state", where='state!="gone"') + ")"
 
 SERVICE_PROBLEMS = [
@@ -119,6 +120,7 @@ JOB_PROBLEMS = [
             ("The last run of a job failed", "job-failed"),
             ("Job missed a due time", "job-missed"),
             ("A run finds no room", "job-waiting"),
+            ("A job does not succeed", "job-stalled"),
             ("Run of a job is blocked", "job-blocked"),
             ("The leader cannot manage a job", "job-set-aside"),
         )
@@ -170,7 +172,7 @@ PROBLEMS = [
     Problem(
         PAGE,
         "A tenth of the agents or more are unreachable",
-        f"{_UNREACHABLE} > 1 and {_UNREACHABLE} >= 0.1 * {_KNOWN}",
+        f"{_MISSED} > 1 and {_MISSED} >= 0.1 * {_KNOWN}",
         "many-agents-unreachable",
         where=COUNT,
         shown="agents: $1",
@@ -279,6 +281,20 @@ PROBLEMS = [
         shown="versions: $1",
     ),
     Problem(TICKET, "Agent is unreachable", subjects("agent-unreachable"), "agent-unreachable", where=SUBJECT),
+    Problem(
+        TICKET,
+        "Prometheus no longer reaches some agents",
+        f"count(up{{{AGENT}}} == 0 and regency:agent:seen) - {_UNREACHABLE} > 0",
+        "agents-not-scraped",
+        where=COUNT,
+        shown="agents: $1",
+    ),
+    Problem(
+        TICKET,
+        "Short outages of writes add up",
+        f'ALERTS{{alertname="RegencyWritesBudgetBurns", {CLUSTER}}}',
+        "writes-budget-burns",
+    ),
     Problem(
         TICKET,
         "Disk of an agent is full or fails",

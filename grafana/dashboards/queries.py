@@ -4,14 +4,15 @@ Series of the cluster and of the leader are combined with `max`, those of proces
 docs/reference/metrics.md has the kind of each.
 """
 
-MASTER = 'job=~"$master_job"'
-AGENT = 'job=~"$agent_job"'
+CLUSTER = 'cluster=~"$cluster"'
+MASTER = f'job=~"$master_job", {CLUSTER}'
+AGENT = f'job=~"$agent_job", {CLUSTER}'
 
 # Of one master, in the dashboard that has this variable.
 ONE = f'{MASTER}, instance=~"$instance"'
 
 # Whether each master is scraped. Those that were replaced may stay targets; alerts.yml marks them.
-UP = f"(up{{{MASTER}}} unless on (instance) regency:master:removed)"
+UP = f"(up{{{MASTER}}} unless on (cluster, instance) regency:master:removed)"
 
 
 def age(timestamp: str) -> str:

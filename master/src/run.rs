@@ -368,6 +368,8 @@ fn spawn_background_tasks(
     regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
     // Log frameworks that get no offers.
     regency_runtime::spawn(starvation::watch(cx.clone()));
+    // Count and log the ends of instances, rollouts and runs.
+    regency_runtime::spawn(crate::event_log::outcomes::watch(cx.clone()));
 }
 
 fn log_stopping(node: u64, reason: String) {

@@ -19,6 +19,10 @@ pub struct OperatorFlags {
     )]
     pub max_completed_tasks: usize,
 
+    /// Maximum number of apps and jobs that /metrics/workloads names; further ones are summed as `other`.
+    #[arg(long, default_value_t = 1000, value_name = "N")]
+    pub workload_series_max: usize,
+
     /// File to which another program writes this agent's log; served as /slave/log. Default: no log is served.
     #[arg(long, alias = "external_log_file", value_name = "FILE")]
     pub external_log_file: Option<PathBuf>,

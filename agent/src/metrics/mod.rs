@@ -5,6 +5,7 @@
 //! means that each agent has its own value.
 
 pub(crate) mod counters;
+pub mod workloads;
 
 use regency_telemetry::catalogue::Metric;
 use regency_types::TaskState;

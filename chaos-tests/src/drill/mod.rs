@@ -153,7 +153,15 @@ impl Drill {
     /// When the check cannot be run.
     pub async fn empty_panels(&self) -> anyhow::Result<Option<String>> {
         // The drill has one cluster. `chaos-tests/system/clusters` checks the metrics of peers.
-        let flags = ["--check", "--strict", "--allow-empty", "No peers"];
+        // Its app and its job never run.
+        let flags = [
+            "--check",
+            "--strict",
+            "--allow-empty=No peers",
+            "--allow-empty=Scaled to 0",
+            "--allow-empty=Never",
+            "--allow-empty=No task was running at a scrape",
+        ];
         self.draw(flags.map(OsStr::new)).await
     }
 
@@ -188,7 +196,8 @@ impl Drill {
         self.scene.healthy().await;
         let all = self.scene.targets().count().to_string();
         let seen = within(PATIENCE, PAUSE, || async {
-            let up = self.prometheus.query("sum(up)").await.ok()?;
+            let query = r#"sum(up{job=~"regency-(master|agent)"})"#;
+            let up = self.prometheus.query(query).await.ok()?;
             up.values().any(|value| *value == all).then_some(())
         });
         seen.await

@@ -114,8 +114,10 @@ async fn set_quota(cluster: &Cluster) -> anyhow::Result<()> {
     post(cluster, "/api/v1", &call).await
 }
 
-/// Defines a job, so that the job engine runs and its panels have data.
-async fn define_job(cluster: &Cluster) -> anyhow::Result<()> {
+/// Defines an app and a job without tasks, so that their engines run and their panels have data.
+async fn define_workloads(cluster: &Cluster) -> anyhow::Result<()> {
+    let app = json!({"id": "idle", "cmd": "true", "instances": 0});
+    post(cluster, "/v2/apps", &app).await?;
     post(
         cluster,
         "/regency/jobs",
@@ -162,7 +164,7 @@ impl Testbed {
         let disks = Disks::mount(&mut cluster).await?;
         cluster.agreed_leader().await;
         set_quota(&cluster).await?;
-        define_job(&cluster).await?;
+        define_workloads(&cluster).await?;
         Ok(Self {
             _work: frameworks::work(&cluster.masters())?,
             _disks: disks,

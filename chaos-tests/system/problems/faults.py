@@ -31,10 +31,7 @@ def crash(view: View) -> None:
     view.shows(down)
     assert "no configuration" in view.first_look(down)
 
-    def has_one_ticket() -> None:
-        assert not prometheus.alerts(failing.alert, failing.alert_labels), "two tickets for one app"
-
-    eventually(has_one_ticket, 10)
+    assert prometheus.alerts(failing.alert, failing.alert_labels), "the first ticket ended before its cause"
     apply(view.cluster, "/crash", "sleep 3600", "a1.example", "--force")
     view.is_over(down)
     view.is_over(failing)

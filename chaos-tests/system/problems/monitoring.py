@@ -40,7 +40,7 @@ def start(cluster: ProblemCluster) -> None:
 
 def scrapes_all() -> None:
     targets = [(it["scrapeUrl"], it["health"], it["lastError"]) for it in get("targets")["activeTargets"]]
-    assert len(query("up == 1")) == len(ADDRESSES), f"not all are scraped: {targets}"
+    assert len(query('up{job=~"regency-(master|agent)"} == 1')) == len(ADDRESSES), f"not all are scraped: {targets}"
 
 
 def fired_since(began: float) -> list[Labels]:

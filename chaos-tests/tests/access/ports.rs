@@ -113,6 +113,10 @@ fn attempts() -> Vec<(&'static str, Attempt)> {
         ("5050 | `/health`", Master("/health", None)),
         ("5050 | `/metrics`", Master("/metrics", None)),
         ("5050 | `/state`, filtered", Master("/state", None)),
+        (
+            "5050 | `/metrics/workloads`, filtered",
+            Master("/metrics/workloads", None),
+        ),
         ("5050 | web pages, filtered", Master("/ui", None)),
         ("5050 | `/flags`", Master("/flags", None)),
         ("5050 | subscribe with role `team`", Subscribe("team")),
@@ -143,6 +147,10 @@ fn attempts() -> Vec<(&'static str, Attempt)> {
         ("5051 | `/health`", Agent("/health", None)),
         ("5051 | `/metrics`", Agent("/metrics", None)),
         ("5051 | `/state`, filtered", Agent("/state", None)),
+        (
+            "5051 | `/metrics/workloads`, filtered",
+            Agent("/metrics/workloads", None),
+        ),
         ("5051 | set the log level", Agent("/api/v1", Some(level))),
         (
             "5051 | executor API without its token",

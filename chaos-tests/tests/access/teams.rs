@@ -104,6 +104,11 @@ async fn a_team_reaches_its_own_tasks_and_learns_no_names_of_others() {
         labels.iter().all(|it| metrics.contains(it)).then_some(())
     })
     .await;
+    for (client, sees_payroll) in [(&world.admin, true), (&world.team, false)] {
+        let series = get(client, &world.leader, "/metrics/workloads").await.1;
+        assert!(series.contains("job_id=\"report\""), "{series}");
+        assert_eq!(series.contains("payroll"), sees_payroll, "{series}");
+    }
     let metrics = get(&world.team, &world.leader, "/metrics").await.1;
     assert!(
         metrics.contains("regency_cluster_frameworks") && !metrics.contains("payroll"),

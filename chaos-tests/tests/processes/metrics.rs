@@ -13,7 +13,7 @@ use regency_client::v1::TaskState;
 use regency_testkit::wait::{PATIENCE, eventually};
 
 /// Gauges and counters that a healthy cluster does not emit, and why.
-const RARE: [(&str, &str); 14] = [
+const RARE: [(&str, &str); 15] = [
     ("regency_master_autoscale_instances", "no app has autoscale"),
     (
         "regency_master_autoscale_instances_needed",
@@ -30,6 +30,7 @@ const RARE: [(&str, &str); 14] = [
     ("regency_master_peer_cluster_placed_runs", "it has no peers"),
     ("regency_master_peer_cluster_guest_runs", "it has no peers"),
     ("regency_master_problem", "nothing is wrong"),
+    ("regency_master_problem_role", "nothing is wrong"),
     ("regency_raft_snapshot_bytes", "no snapshot is due"),
     ("regency_raft_snapshot_sending_ratio", "no snapshot is due"),
     (

@@ -11,3 +11,4 @@ mod cli;
 pub(crate) mod client;
 mod jobs;
 mod model;
+mod monitoring;

@@ -10,7 +10,7 @@ use super::responses::text;
 use crate::context::{CurrentLeader, MasterContext};
 
 /// The listed routes, with their descriptions.
-const PATHS: [(&str, &str); 13] = [
+const PATHS: [(&str, &str); 14] = [
     (
         super::openapi::PATH,
         "the description of /regency, /v2 and /v1/jobs",
@@ -32,6 +32,7 @@ const PATHS: [(&str, &str); 13] = [
     (routes::JOBS, "jobs, with their schedules and runs"),
     (routes::POOLS, "pools, with their use, claims and prices"),
     ("/metrics", "for Prometheus"),
+    ("/metrics/workloads", "the same for each app and job"),
     (routes::TARGETS, "what Prometheus is to scrape"),
     (
         "/readyz",

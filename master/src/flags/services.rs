@@ -33,6 +33,10 @@ pub struct ServiceFlags {
     #[arg(long, default_value_t = 1_000, value_name = "N")]
     pub max_service_event_streams: u16,
 
+    /// Maximum number of apps and jobs that /metrics/workloads names; further ones are summed as `other`.
+    #[arg(long, default_value_t = 10_000, value_name = "N")]
+    pub workload_series_max: usize,
+
     /// Size of the /v2/events history kept for clients that reconnect or read slowly.
     #[arg(long, default_value_t = 16 * 1024 * 1024, value_name = "BYTES")]
     pub service_events_kept_bytes: usize,

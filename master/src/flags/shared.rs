@@ -196,7 +196,7 @@ mod tests {
         agent_file_requests_max agent_file_bytes_max exec_sessions_max external_log_file
         max_operator_event_stream_subscribers operator_events_kept operator_events_kept_bytes
         operator_event_stream_buffer_bytes max_service_event_streams service_events_kept_bytes ui ui_live_pages_max
-        max_endpoint_streams endpoint_changes_kept_bytes
+        max_endpoint_streams endpoint_changes_kept_bytes workload_series_max
         ui_streams_max ui_search_timeout zk_facade_port zk_facade_max_connections zk_facade_max_watches
         zk_facade_max_request_bytes tls_cert tls_key tls_ca tls_handshake_timeout agent_handshakes_max
         access_file_bytes_max request_memory_bytes_max term_watches_max peer_requests_max insecure";

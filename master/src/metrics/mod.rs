@@ -6,6 +6,7 @@
 //! | `leadership` | the leader and its last change |
 //! | `services`, `problems`, `web` | apps, the list of problems, web pages |
 //! | `jobs`, `pools`, `scaling` | jobs, pools, autoscaled apps and agent groups |
+//! | [`workloads`] | each app and job, at `/metrics/workloads` |
 //! | `clusters` | peer clusters |
 //! | `backups`, `credentials`, `writes` | backups, secrets and tokens, requests that write |
 //! | [`mesos`] | the counters of Mesos' `/metrics/snapshot` |
@@ -25,6 +26,7 @@ pub(crate) mod problems;
 pub(crate) mod scaling;
 pub(crate) mod services;
 pub(crate) mod web;
+pub mod workloads;
 pub(crate) mod writes;
 
 use regency_telemetry::catalogue::{self, Metric};

@@ -1,7 +1,10 @@
 //! The Prometheus metric of current problems, with which alerts and dashboards can name their subjects.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+use regency_api::problems::{Problem, ProblemArea};
+use regency_jobs::JobId;
+use regency_services::{Catalog, PathId, Unrestricted};
 use regency_telemetry::Gauges;
 
 regency_telemetry::catalogue! {
@@ -11,13 +14,40 @@ regency_telemetry::catalogue! {
     /// 1 for each problem that `regency status` lists; absent without any, and on followers. `problem` is the name of
     /// its runbook. After 20 subjects of a kind the rest are `others`.
     PROBLEM = "regency_master_problem", Gauge, Leader, ["problem"], ["subject"];
+    /// 1 for each of those problems that is about an app or a job, with the role of that.
+    PROBLEM_ROLE = "regency_master_problem_role", Gauge, Leader, ["problem"], ["subject"], ["role"];
 }
 
-/// The series for these pairs of runbook and subject, in Prometheus' text format; `None` on a follower.
-pub(crate) fn text(problems: Option<BTreeSet<[&str; 2]>>) -> String {
+/// The series of these problems, in Prometheus' text format.
+pub(crate) fn text(problems: &[Problem], apps: &Catalog, jobs: &regency_jobs::Catalog) -> String {
+    let role_of = |problem: &Problem| match problem.area {
+        ProblemArea::Jobs => jobs.role_of(&JobId::new(&problem.subject).ok()?),
+        ProblemArea::Services => {
+            let deployment = apps.deployment(&problem.subject, &Unrestricted).ok();
+            let deployed = deployment.filter(|_| problem.runbook == "deployment-stalled");
+            let app = match deployed.and_then(|it| it.changes.first()) {
+                Some(change) => change.app.clone(),
+                None => PathId::new(&problem.subject).ok()?,
+            };
+            let (_, definition) = apps.app(&app, &Unrestricted).ok()?;
+            Some(definition.app.role.as_str())
+        }
+        _ => None,
+    };
+    let series: BTreeMap<_, _> = problems
+        .iter()
+        .map(|it| {
+            (
+                [&*it.runbook, &*it.subject],
+                role_of(it).filter(|_| it.subject != "others"),
+            )
+        })
+        .collect();
     let mut text = Gauges::new(METRICS);
-    if let Some(series) = problems {
-        text.write(PROBLEM, series.into_iter().map(|labels| (labels, 1.0)));
-    }
+    text.write(PROBLEM, series.keys().map(|labels| (*labels, 1.0)));
+    let with_roles = series
+        .iter()
+        .filter_map(|([runbook, subject], role)| Some(([*runbook, *subject, (*role)?], 1.0)));
+    text.write(PROBLEM_ROLE, with_roles);
     text.into_text()
 }

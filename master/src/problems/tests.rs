@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use regency_raft_store::ProcessReport;
 use regency_services::Unrestricted;
-use regency_state::{Command, RaiseFeatureLevel, ReregisterAgent};
+use regency_state::{
+    Command, DeactivateAgent, MarkAgentUnreachable, RaiseFeatureLevel, ReregisterAgent,
+    SuspectAgents,
+};
 use regency_types::{NodeId, WallTime};
 
 use super::*;
@@ -97,9 +100,31 @@ fn a_cluster_without_a_fit_agent_is_listed_with_the_causes() {
     assert_eq!(summaries, [None, Some(all.to_owned())]);
 }
 
+#[test]
+fn agents_that_were_taken_out_of_use_are_not_critical() {
+    for (n_deactivated, is_page) in [(0, true), (1, false)] {
+        let mut cluster = Cluster::new();
+        let agents = [1, 2].map(|n| cluster.agent_at(n, &format!("10.0.0.{n}:5051"), "cpus:1"));
+        for agent in agents[..n_deactivated].iter().cloned() {
+            cluster.ok(Command::DeactivateAgent(DeactivateAgent { agent }));
+        }
+        for agent in agents {
+            let agents = vec![(agent.clone(), ClusterTime(cluster.at))];
+            cluster.ok(Command::SuspectAgents(SuspectAgents { agents }));
+            cluster.ok(Command::MarkAgentUnreachable(MarkAgentUnreachable {
+                agent,
+            }));
+        }
+        let problems = problems_of(&cluster.state, MasterObservations::default());
+        let mut runbooks = problems.iter().map(|it| &it.runbook);
+        assert_eq!(runbooks.any(|it| it == "many-agents-unreachable"), is_page);
+    }
+}
+
 /// Alerts on rates and trends, and on what no single master can see.
-const ONLY_IN_PROMETHEUS: [&str; 10] = [
+const ONLY_IN_PROMETHEUS: [&str; 12] = [
     "agent-state-mismatch",
+    "agents-not-scraped",
     "commits-slow",
     "disk-fills-up",
     "framework-too-slow",
@@ -109,6 +134,7 @@ const ONLY_IN_PROMETHEUS: [&str; 10] = [
     "peer-refused",
     "poison-entry",
     "two-leaders",
+    "writes-budget-burns",
 ];
 
 #[test]

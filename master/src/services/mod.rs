@@ -26,6 +26,7 @@ pub(crate) use self::auto_rollback::RollbackRounds;
 use self::feed::ServiceFeed;
 pub(crate) use self::rounds::ServiceRounds;
 use crate::flags::ServiceFlags;
+use crate::metrics::workloads::WorkloadCounters;
 use crate::slots::SlotLimit;
 
 /// The state that the `/v2` handlers and the driver share.
@@ -40,6 +41,8 @@ pub(crate) struct Services {
     pub(crate) engine: Arc<Mutex<Engine>>,
     /// Wakes the driver for new offers.
     pub(crate) offers_assigned: Notify,
+    /// Of jobs too, which share the bound of series with apps.
+    pub(crate) workload_counters: WorkloadCounters,
     /// The last time at which this master removed stored history because the store of apps was short of space.
     pub(crate) last_pruning: watch::Sender<Option<ClusterTime>>,
     /// `None` before the first round of a term.
@@ -62,6 +65,7 @@ impl Services {
             flags: flags.clone(),
             feed: ServiceFeed::new(flags.service_events_kept_bytes),
             streams: SlotLimit::new(flags.max_service_event_streams.into()),
+            workload_counters: WorkloadCounters::new(flags.workload_series_max),
             engine: Arc::default(),
             offers_assigned: Notify::new(),
             last_pruning: watch::Sender::new(None),

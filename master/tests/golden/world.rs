@@ -127,6 +127,10 @@ impl OperatorContext for FakeMaster {
         keys(&self.view.state, &standing)
     }
 
+    fn workload_metrics_text(&self, _: &regency_auth::Caller) -> String {
+        String::new()
+    }
+
     fn metrics_text(&self, _: &regency_auth::Caller) -> String {
         "regency_test 1\n".to_owned()
     }

@@ -33,7 +33,7 @@ impl<'a> RoutePolicy<'a> {
             "/health" | "/version" => Self::Endpoint(Realm::Open),
             "/metrics" => Self::Endpoint(Realm::Metrics),
             "/state" | "/flags" | "/system/stats" | "/files/browse" | "/files/read"
-            | "/files/download" | "/regency/security" | "/regency/audit" => {
+            | "/files/download" | "/regency/security" | "/regency/audit" | "/metrics/workloads" => {
                 Self::Endpoint(Realm::ReadOnly)
             }
             "/containers"

@@ -3,6 +3,9 @@
 use prost::Message as _;
 use regency_auth::{Action, Caller};
 use regency_resources::Resources;
+use regency_telemetry::workloads::{Workload, WorkloadKind};
+use regency_types::FrameworkId;
+use regency_wire::labels::INSTANCE_LABEL_PREFIX;
 use regency_wire::v1;
 use regency_wire::v1::agent::response::get_containers::Container;
 use serde_json::{Value as Json, json};
@@ -51,7 +54,32 @@ pub(super) struct ContainerOwner {
     pub(super) executor: String,
     pub(super) name: String,
     pub(super) source: String,
-    user: String,
+    pub(super) user: String,
+    /// `None` for other frameworks than those of services and jobs.
+    pub(super) workload: Option<Workload>,
+}
+
+fn workload_of(framework: &FrameworkId, executor: &model::Executor) -> Option<Workload> {
+    let mut tasks = executor
+        .launched
+        .iter()
+        .chain(&executor.queued)
+        .chain(&executor.terminated);
+    let task = tasks.next()?;
+    let (kind, name) = if framework.as_str().starts_with(FrameworkId::SERVICES_PREFIX) {
+        let mut labels = task.labels.iter().flat_map(|it| &it.labels);
+        let label = labels.find(|it| it.key.strip_prefix(INSTANCE_LABEL_PREFIX) == Some("app"))?;
+        (WorkloadKind::App, label.value())
+    } else if framework.as_str().starts_with(FrameworkId::JOBS_PREFIX) {
+        (WorkloadKind::Job, &*task.name)
+    } else {
+        return None;
+    };
+    Some(Workload {
+        kind,
+        name: name.to_owned(),
+        role: executor.role().unwrap_or_default().to_owned(),
+    })
 }
 
 /// The containers of all running tasks and executors. Tasks of groups are nested in their executor's.
@@ -84,6 +112,7 @@ pub(super) fn framework_containers(
                 name: info.name.clone().unwrap_or_default(),
                 source: info.source.clone().unwrap_or_default(),
                 user: model::user_or_default(executor.user(), &workloads.info),
+                workload: workload_of(&framework, executor),
             });
             let usage = root_processes
                 .into_iter()

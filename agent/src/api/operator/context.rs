@@ -10,12 +10,13 @@ use axum::http::StatusCode;
 use regency_runtime::{Clock, SystemClock};
 use regency_telemetry::Metrics;
 use regency_types::WallTime;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
 
 use crate::api::error::HttpError;
 use crate::containerizer::launcher::LaunchContext;
 use crate::containerizer::operator_containers::Containers;
 use crate::flags::{AgentFlags, OperatorFlags};
+use crate::metrics::workloads::WorkloadUsage;
 use crate::security::Security;
 use crate::state::description::AgentDescription;
 use crate::state::view::{View, ViewRequest};
@@ -37,6 +38,7 @@ pub(crate) struct OperatorContext {
     pub(crate) downloads: Arc<Semaphore>,
     pub(crate) security: Security,
     pub(crate) metrics: Metrics,
+    pub(crate) workload_usage: Mutex<WorkloadUsage>,
     pub(crate) started: WallTime,
     view_requests: mpsc::Sender<ViewRequest>,
     clock: SystemClock,
@@ -64,6 +66,7 @@ impl OperatorContext {
             downloads: Arc::new(Semaphore::new(flags.operator.files_downloads_max)),
             security,
             metrics: regency_telemetry::install_metrics()?,
+            workload_usage: Mutex::new(WorkloadUsage::new(flags.operator.workload_series_max)),
             started: clock.wall(),
             view_requests,
             clock,

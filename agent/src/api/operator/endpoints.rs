@@ -18,7 +18,11 @@ use super::reply::{Parameters, json_response};
 use super::{container_stats, metrics_snapshot, state, version};
 use crate::api::error::HttpError;
 use crate::metrics;
+use crate::metrics::workloads::ContainerSample;
 use crate::shim::protocol::dropped_file::{self, DropCause};
+
+/// Media type of Prometheus' text format.
+const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 type HttpResult = Result<Response<Body>, HttpError>;
 
@@ -47,7 +51,6 @@ pub(super) async fn version(Query(parameters): Query<Parameters>) -> HttpResult 
 /// Returns the Prometheus metrics, after refreshing the two kinds that are read from files: the task output that was
 /// dropped, and the resource usage of each role.
 pub(super) async fn metrics(State(operator): State<Arc<OperatorContext>>) -> impl IntoResponse {
-    let content_type = "text/plain; version=0.0.4; charset=utf-8";
     let context = Arc::clone(&operator.context);
     let file_reads = operator.run_blocking(move || {
         count_dropped_output(&context.paths.dropped_output());
@@ -65,7 +68,32 @@ pub(super) async fn metrics(State(operator): State<Arc<OperatorContext>>) -> imp
         .map(|(role, usage)| ([role.as_str()], usage.cpu_seconds));
     gauges.write(metrics::ROLE_CPU_SECONDS_TOTAL, seconds);
     let text = operator.metrics.render() + &gauges.into_text();
-    ([(header::CONTENT_TYPE, content_type)], text)
+    ([(header::CONTENT_TYPE, PROMETHEUS)], text)
+}
+
+/// Returns the use of resources by the apps and jobs that the caller may see.
+pub(super) async fn workload_metrics(
+    caller: Caller,
+    State(operator): State<Arc<OperatorContext>>,
+) -> Result<impl IntoResponse, HttpError> {
+    // Held while measuring, so that the samples of two scrapes are counted in their order.
+    let mut usage = operator.workload_usage.lock().await;
+    // No ACLs apply to the default caller.
+    let containers = operator
+        .containers_of_frameworks(&Caller::default())
+        .await?;
+    let samples = containers.iter().filter_map(|it| {
+        let owner = it.owner.as_ref()?;
+        Some(ContainerSample {
+            container: &it.id.value,
+            workload: owner.workload.as_ref()?,
+            statistics: &it.statistics,
+            is_visible: it.is_visible_to(&caller)
+                && caller.may(Action::ViewTasks, Some(&owner.user)),
+        })
+    });
+    let text = usage.scrape(&samples.collect::<Vec<_>>());
+    Ok(([(header::CONTENT_TYPE, PROMETHEUS)], text))
 }
 
 /// Copies the counts of dropped `stdout` and `stderr` bytes into the metrics. The *shims*, the processes that supervise

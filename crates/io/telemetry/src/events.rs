@@ -1,8 +1,8 @@
 //! Structured log events of a cluster, for operators: each has its name in the field `event`, and the same fields
 //! wherever it is logged.
 //!
-//! The list is closed. The component that detects an event calls [`ClusterEvent::log`], once. Changes of tasks are not
-//! cluster events.
+//! The list is closed. The component that detects an event calls [`ClusterEvent::log`], once. Of the changes of tasks, only
+//! the unplanned ends of apps and jobs are cluster events.
 
 use std::fmt::Write as _;
 
@@ -175,6 +175,18 @@ events! {
     WARN FrameworkDeclining = "framework_declining" "framework declines all offers while others wait" { framework_id: text, name: text }
     /// A framework does not read its events, and its stream was closed
     WARN FrameworkNotReading = "framework_not_reading" "framework does not read its events; closing its stream (--max-stream-buffer-bytes)" { framework_id: text, limit_bytes: number }
+    /// An instance of an app ended without being stopped. `cause` is that of `regency_app_instance_ends_total`
+    WARN InstanceEnded = "instance_ended" "instance ended" { app: text, role: text, version: word, task_id: text, hostname: text, cause: word, detail: text }
+    /// The start, upgrade or restart of an app `succeeded`, was `abandoned` by a user, or was `rolled_back` automatically
+    INFO RolloutEnded = "rollout_ended" "rollout ended" { app: text, role: text, version: word, deployment_id: word, outcome: word, detail: text }
+    /// A task of a run failed, timed out or was lost. It may be retried
+    WARN AttemptFailed = "attempt_failed" "attempt failed" { job: text, role: text, version: number, run_id: word, index: number, attempt: number, hostname: text, detail: text }
+    /// A run `failed` or `timed_out`
+    WARN RunFailed = "run_failed" "run failed" { job: text, role: text, version: number, run_id: word, outcome: word, detail: text }
+    /// A run `succeeded`, or was `stopped` or `skipped`
+    INFO RunEnded = "run_ended" "run ended" { job: text, role: text, version: number, run_id: word, outcome: word, detail: text }
+    /// An app or job caused more than ten lines of the event `omitted` in a minute
+    WARN EventsOmitted = "events_omitted" "further events were not logged" { workload: text, role: text, omitted: word, count: number }
 }
 
 /// The table of events for the manual.

@@ -24,6 +24,7 @@ mod recent_durations;
 mod system_stats;
 pub mod systemd;
 mod verbosity;
+pub mod workloads;
 
 pub use build_info::BuildInfo;
 pub use direct_stderr::print_error;

@@ -13,6 +13,7 @@ use super::authorized::Operator;
 use super::error::OperatorError;
 use super::{LeaderLocation, OperatorContext, reply, route_with_master_prefix};
 use crate::api::responses::no_leader;
+use crate::api::spawn_on_read_pool;
 use crate::query::offer::split_address;
 
 /// Media type of Prometheus' text form.
@@ -23,7 +24,12 @@ pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
     let router = route_with_master_prefix(router, "/livez", health);
     let router = route_with_master_prefix(router, "/readyz", readyz::<C>);
     let router = route_with_master_prefix(router, "/redirect", redirect::<C>);
-    router.route("/metrics", axum::routing::get(metrics::<C>))
+    router
+        .route("/metrics", axum::routing::get(metrics::<C>))
+        .route(
+            "/metrics/workloads",
+            axum::routing::get(workload_metrics::<C>),
+        )
 }
 
 /// Reports only that the process responds, like Mesos' `/health`.
@@ -68,4 +74,15 @@ fn host_and_port(master: &MasterInfo) -> String {
 
 async fn metrics<C: OperatorContext>(cx: Operator<C>) -> Response<Body> {
     reply::ok_with_body(PROMETHEUS, cx.metrics_text(&cx.caller))
+}
+
+async fn workload_metrics<C: OperatorContext>(
+    cx: Operator<C>,
+) -> Result<Response<Body>, OperatorError> {
+    let text = spawn_on_read_pool(move || cx.workload_metrics_text(&cx.caller));
+    let text = text.await.map_err(|error| {
+        tracing::error!(%error, "cannot render the metrics of workloads");
+        OperatorError::Failed("cannot render the metrics")
+    })?;
+    Ok(reply::ok_with_body(PROMETHEUS, text))
 }

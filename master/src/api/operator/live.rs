@@ -180,4 +180,8 @@ impl OperatorContext for LiveContext {
     fn metrics_text(&self, caller: &Caller) -> String {
         super::scrape::render(&self.api, caller)
     }
+
+    fn workload_metrics_text(&self, caller: &Caller) -> String {
+        super::scrape::render_workloads(&self.api, caller)
+    }
 }

@@ -165,6 +165,9 @@ pub trait OperatorContext: Clone + Send + Sync + 'static {
 
     /// This process' metrics in the text form of Prometheus.
     fn metrics_text(&self, caller: &Caller) -> String;
+
+    /// The series of the apps and jobs that the caller may see, in the same format.
+    fn workload_metrics_text(&self, caller: &Caller) -> String;
 }
 
 /// All routes of the operator API, without a fallback; see [`not_found`].

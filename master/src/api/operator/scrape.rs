@@ -150,10 +150,21 @@ fn problem_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
     let problems = cx
         .leader_for_reads()
         .map(|leader| problems::current(cx, &leader, rights, rights.sees_frameworks_and_roles()));
-    let series = problems.as_ref().map(|all| {
-        all.iter()
-            .map(|problem| [&*problem.runbook, &*problem.subject])
-            .collect()
-    });
-    metrics::problems::text(series)
+    metrics::problems::text(
+        &problems.unwrap_or_default(),
+        &cx.services.catalog(&cx.consensus),
+        &cx.jobs.catalog(),
+    )
+}
+
+/// The body of `/metrics/workloads`, which is empty on a follower. The ACLs always apply.
+pub(super) fn render_workloads(cx: &MasterContext, caller: &Caller) -> String {
+    if cx.leader_for_reads().is_none() {
+        return String::new();
+    }
+    cx.services.workload_counters.text(
+        &cx.services.catalog(&cx.consensus),
+        &cx.jobs.catalog(),
+        &WorkloadRights(caller.clone()),
+    )
 }

@@ -51,6 +51,8 @@ regency_telemetry::catalogue! {
 
     /// Agents by state. `down`: the machine is down for maintenance; `gone`: marked gone, until the id is forgotten.
     AGENTS = "regency_cluster_agents", Gauge, Cluster, [STATE => AGENT_STATES];
+    /// Those of the unreachable agents that an operator has drained or deactivated.
+    UNREACHABLE_OUT_OF_USE = "regency_cluster_agents_unreachable_out_of_use", Gauge, Cluster;
     /// Tasks that have not ended, by the state of their agent.
     AGENT_TASKS = "regency_cluster_agent_tasks", Gauge, Cluster, [STATE => AGENT_STATES];
     /// For how long the agent is unreachable that has been so for the longest time; 0 if none is.
@@ -122,6 +124,8 @@ fn write_agents(text: &mut Gauges, stats: &ClusterStats, now: ClusterTime) {
         AgentState::ALL.map(|state| ([state.name()], count(stats, state) as f64))
     };
     text.write(AGENTS, agents(ClusterStats::agents));
+    let n_out_of_use = stats.agents_unreachable_out_of_use();
+    text.write(UNREACHABLE_OUT_OF_USE, [([], n_out_of_use as f64)]);
     text.write(AGENT_TASKS, agents(ClusterStats::agent_tasks));
     text.write(
         UNREACHABLE_SECONDS_MAX,

@@ -12,7 +12,7 @@ const HEAD: &str = "\
 # Metrics
 
 Masters, agents and `regency discovery` export these at `/metrics` on their HTTP ports, in the text format of Prometheus. Dashboards and alerts
-are in [grafana](../../grafana/README.md).
+are in [grafana](../../grafana/README.md). The leader and the agents have those of [workloads](#workloads) at `/metrics/workloads`.
 
 | scope | values | over several masters |
 |---|---|---|
@@ -33,7 +33,14 @@ fn document() -> String {
     let masters = section("Masters", regency_master::metrics::CATALOGUE);
     let agents = section("Agents", regency_agent::metrics::CATALOGUE);
     let discovery = section("Discovery", regency_discovery::metrics::CATALOGUE);
-    format!("{HEAD}{masters}{agents}{discovery}")
+    let workloads = section(
+        "Workloads",
+        &[
+            regency_master::metrics::workloads::METRICS,
+            regency_agent::metrics::workloads::METRICS,
+        ],
+    );
+    format!("{HEAD}{masters}{agents}{discovery}{workloads}")
 }
 
 #[test]
