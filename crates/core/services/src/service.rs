@@ -44,6 +44,8 @@ pub(crate) struct ServiceCache {
     pub(crate) covers_its_agents: OnceLock<bool>,
     /// The doubtful instances that get traffic.
     doubtful_in_use: OnceLock<Arc<BTreeSet<TaskId>>>,
+    /// Whether an instance serves on an agent that is attached.
+    serves_in_contact: OnceLock<bool>,
 }
 
 /// All state kept under the id of an app, even after its deletion.

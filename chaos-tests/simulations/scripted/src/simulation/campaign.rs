@@ -365,7 +365,10 @@ mod tests {
     #[test]
     fn a_restore_loses_no_promoted_password_and_no_traffic_to_a_warm_up() {
         assert_seeds_hold(Profile::Applications, &[63_690, 65_970]);
-        assert_seeds_hold(Profile::Discovery, &[108_953, 120_202, 147_041, 154_534]);
+        assert_seeds_hold(
+            Profile::Discovery,
+            &[108_953, 120_202, 147_041, 154_534, 162_197],
+        );
     }
 
     #[test]

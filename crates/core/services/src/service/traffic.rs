@@ -116,15 +116,10 @@ impl Service {
             })
     }
 
-    /// Its newest version, if a replacement must not answer beside its predecessor, since the app has data or is single.
-    fn exclusive_app(&self) -> Option<&App> {
-        let app = &self.definition()?.app;
-        (app.is_single_instance() || app.has_persistent_volumes()).then_some(app)
-    }
-
-    /// Whether another instance of an exclusive app was launched in place of this one.
+    /// Whether another instance was launched in place of one that must not answer beside it, since it has data or is single.
     fn has_exclusive_successor(&self, instance: &Instance) -> bool {
-        let Some(app) = self.exclusive_app() else {
+        let is_exclusive = |app: &&App| app.is_single_instance() || app.has_persistent_volumes();
+        let Some(app) = self.definition().map(|it| &it.app).filter(is_exclusive) else {
             return false;
         };
         let known = || self.instances.values().chain(&self.last_failure);
@@ -144,17 +139,16 @@ impl Service {
             && self.has_serving_predecessors(instance)
     }
 
-    /// Whether instances that `instance` may replace still serve, during an upgrade or a move off draining agents.
+    /// Whether instances that `instance` may replace still serve, during an upgrade or a move off draining agents. Those
+    /// out of contact may not.
     fn has_serving_predecessors(&self, instance: &Instance) -> bool {
         let mut serving_configs = self.instances.serving_by_config.keys();
         let is_upgrading = serving_configs.any(|config| *config != instance.labels.config);
         let counts = self.instances.counts;
         let is_moving = counts.on_draining_agents > 0 && counts.serving > 0;
-        // Those of an exclusive app lose their traffic with their contact.
-        let has_traffic =
-            |it: &Arc<Instance>| it.is_serving() && self.traffic_state(it) != TrafficState::Gone;
-        (is_upgrading || is_moving)
-            && (self.exclusive_app().is_none() || self.instances.values().any(has_traffic))
+        let is_attached = |it: &Arc<Instance>| it.is_serving() && it.contact == Contact::Attached;
+        let has_attached = || self.instances.values().any(is_attached);
+        (is_upgrading || is_moving) && *self.cache.serves_in_contact.get_or_init(has_attached)
     }
 
     /// The time between taking an instance out of traffic and signalling it to stop. It also applies to a deleted
