@@ -95,6 +95,7 @@ pub struct Catalog {
     /// The decoding error of each unreadable document, by its key.
     unreadable: OrdMap<String, String>,
     store_usage: StoreUsage,
+    pub(crate) failure_store_usage: StoreUsage,
 }
 
 impl Catalog {

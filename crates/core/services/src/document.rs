@@ -8,16 +8,21 @@
 //! | `services/count/ID` | the count of an app with `autoscale`, and its last changes |
 //! | `services/volumes/ID` | the ledger of an app's volumes |
 //! | `services/review/ID` | the comparison of an app with the agents' reports after a restore |
+//! | `services/failures/ID` | the last failures of an app |
 //! | `services/group/ID` | the dependencies of a group |
 //! | `services/deployment/ID` | a deployment, until a minute after its end |
 
 use std::fmt;
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_ORPHANS, State};
+use regency_state::{
+    DocumentWrite, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_FAILURE_HISTORY, FEATURE_LEVEL_ORPHANS,
+    State,
+};
 use regency_workload::document::{self, DocumentKind, SERVICES_PREFIX};
 use regency_workload::store::Store;
 use serde::Serialize;
 
+use crate::failure_history::FailureHistory;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::service::ScaledCount;
@@ -26,6 +31,9 @@ use crate::{Deployment, Group, PathId, Version};
 
 /// The beginning of the keys of the versions of apps.
 pub const VERSIONS_PREFIX: &str = "services/app/";
+
+/// The beginning of the keys of the last failures of apps, which have a store of their own.
+pub(crate) const FAILURES_PREFIX: &str = "services/failures/";
 
 /// The feature level that introduced services.
 const FEATURE_LEVEL_SERVICES: u32 = 6;
@@ -46,6 +54,11 @@ pub const DOCUMENT_KINDS: &[DocumentKind] = &[
         Store::Services,
         FEATURE_LEVEL_AUTOSCALING,
     ),
+    DocumentKind::new::<FailureHistory>(
+        FAILURES_PREFIX,
+        Store::Failures,
+        FEATURE_LEVEL_FAILURE_HISTORY,
+    ),
     DocumentKind::new::<Group>("services/group/", Store::Services, FEATURE_LEVEL_SERVICES),
     DocumentKind::new::<Deployment>(
         "services/deployment/",
@@ -61,6 +74,7 @@ pub(crate) enum DocumentKey {
     Count(PathId),
     Volumes(PathId),
     Review(PathId),
+    Failures(PathId),
     Group(PathId),
     Deployment(String),
 }
@@ -78,6 +92,7 @@ impl DocumentKey {
             ("count", id) => Self::Count(PathId::new(id).ok()?),
             ("volumes", id) => Self::Volumes(PathId::new(id).ok()?),
             ("review", id) => Self::Review(PathId::new(id).ok()?),
+            ("failures", id) => Self::Failures(PathId::new(id).ok()?),
             ("group", id) => Self::Group(PathId::new(id).ok()?),
             ("deployment", id) => Self::Deployment(id.to_owned()),
             _ => return None,
@@ -109,6 +124,7 @@ impl fmt::Display for DocumentKey {
             Self::Count(id) => write!(f, "services/count{id}"),
             Self::Volumes(id) => write!(f, "services/volumes{id}"),
             Self::Review(id) => write!(f, "services/review{id}"),
+            Self::Failures(id) => write!(f, "services/failures{id}"),
             Self::Group(id) => write!(f, "services/group{id}"),
             Self::Deployment(id) => write!(f, "services/deployment/{id}"),
         }

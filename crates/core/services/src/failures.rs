@@ -1,15 +1,15 @@
 //! Crash loop detection: the recent failures of one configuration of an app.
 //!
 //! Failures are counted in *attempts*: ten instances that crash together are one attempt, and their replacements are
-//! the next. An app is in a crash loop once three attempts have failed within ten minutes, or one after the other
-//! within five minutes each. The loop ends when a later instance has run for five minutes.
+//! the next. An app is in a crash loop once three attempts have failed within ten minutes, or without an
+//! instance between them that has run for five minutes. The loop ends when a later instance has run for so long.
 
 use std::sync::Arc;
 
 use imbl::Vector;
 use regency_types::WallTime;
 
-use crate::{Instance, Service, Version};
+use crate::{Definition, Instance, Service, Version};
 
 /// Most failed attempts that are kept.
 const ATTEMPTS_MAX: usize = 5;
@@ -18,8 +18,6 @@ const LOOP_ATTEMPTS: usize = 3;
 const LOOP_WINDOW_MS: u64 = 10 * 60 * 1000;
 /// An instance that has run for this long shows that the app has recovered.
 const RECOVERY_MS: u64 = 5 * 60 * 1000;
-/// The time that a replacement may take to be launched, beyond the longest delay of its app.
-const RELAUNCH_MS: u64 = 60 * 1000;
 
 /// The instances of an app that ended without being killed on request.
 #[derive(Debug, Clone, Default)]
@@ -31,10 +29,12 @@ pub struct Failures {
     pub attempts: Vector<Arc<Instance>>,
     /// The configuration that they had. A failure of another one starts the count again.
     pub(crate) config: Version,
+    /// The latest launch of an instance that has run for [`RECOVERY_MS`], and has ended since.
+    last_lasting_launch: Option<WallTime>,
 }
 
 impl Failures {
-    pub(crate) fn add(&mut self, instance: &Arc<Instance>) {
+    fn add(&mut self, instance: &Arc<Instance>) {
         if self.config != instance.labels.config {
             *self = Self {
                 config: instance.labels.config,
@@ -50,41 +50,64 @@ impl Failures {
         }
     }
 
-    /// The end of the last attempt, if that and the two before it form a loop.
-    fn end_of_loop(&self, launch_delay_max_ms: u64) -> Option<WallTime> {
-        let first = self.attempts.get(LOOP_ATTEMPTS - 1)?;
-        let end = self.attempts.front()?.ended_at();
-        let span = |from: WallTime, to: WallTime| to.0.saturating_sub(from.0);
-        let is_short_successor = |n: usize| {
-            let attempt = &self.attempts[n];
-            let earlier = &self.attempts[n + 1];
-            span(earlier.ended_at(), attempt.launched_at()) < launch_delay_max_ms + RELAUNCH_MS
-                && span(attempt.launched_at(), attempt.ended_at()) < RECOVERY_MS
-        };
-        let is_loop = span(first.ended_at(), end) < LOOP_WINDOW_MS
-            || (0..LOOP_ATTEMPTS - 1).all(is_short_successor);
-        is_loop.then_some(end)
+    /// Notes any end of an instance, after [`Self::add`].
+    fn note_lifetime(&mut self, instance: &Instance) {
+        if self.config == instance.labels.config && !is_short_lived(instance) {
+            self.last_lasting_launch = self.last_lasting_launch.max(Some(instance.launched_at()));
+        }
     }
 }
 
+fn is_short_lived(ended: &Instance) -> bool {
+    ended.ended_at().0.saturating_sub(ended.launched_at().0) < RECOVERY_MS
+}
+
 impl Service {
-    /// Whether its newest configuration has failed again and again, and has not shown since that it can run.
-    pub(crate) fn is_in_crash_loop(&self, now: WallTime) -> bool {
-        let (Some(failures), Some(newest)) = (self.failures(), self.definition()) else {
+    /// Records the end of an instance of its newest configuration or of its fallback.
+    pub(crate) fn count_end(&mut self, ended: &Arc<Instance>) {
+        let config = ended.labels.config;
+        let fallback = self.fallback().map(|it| it.config);
+        // Only crashes count: the instance exited by itself, even with success, or was killed by its health check.
+        if ended.has_crashed() && self.definition().is_some_and(|it| it.config == config) {
+            if self.failures.config != config && Some(self.failures.config) == fallback {
+                self.fallback_failures = std::mem::take(&mut self.failures);
+            }
+            self.failures.add(ended);
+        } else if ended.has_crashed() && fallback == Some(config) {
+            match self.failures.config == config {
+                true => self.failures.add(ended),
+                false => self.fallback_failures.add(ended),
+            }
+        }
+        self.failures.note_lifetime(ended);
+        self.fallback_failures.note_lifetime(ended);
+    }
+
+    /// Whether the configuration of a version has failed again and again, and has not shown since that it can run.
+    pub(crate) fn is_in_crash_loop(&self, version: &Definition, now: WallTime) -> bool {
+        let mut all = [&self.failures, &self.fallback_failures].into_iter();
+        let Some(failures) = all.find(|it| it.config == version.config) else {
             return false;
         };
-        let launch_delay_max_ms = (newest.app.max_launch_delay_seconds * 1000.0) as u64;
-        let Some(end) = failures.end_of_loop(launch_delay_max_ms.min(u64::from(u32::MAX))) else {
+        let Some(first) = failures.attempts.get(LOOP_ATTEMPTS - 1) else {
             return false;
         };
+        let start = first.ended_at();
+        let end = failures.attempts[0].ended_at();
         let is_long_ago = |time: WallTime| now.0.abs_diff(time.0) >= RECOVERY_MS;
-        let proven = self.instances().filter(|it| {
-            it.runs_config_of(newest) && it.is_active() && is_long_ago(it.launched_at())
-        });
-        let has_recovered = || {
-            let (later, earlier): (Vec<_>, Vec<_>) = proven.partition(|it| it.launched_at() >= end);
-            !later.is_empty() || earlier.len() >= newest.app.instances as usize
-        };
-        !(is_long_ago(end) && has_recovered())
+        let lasting = self
+            .instances()
+            .filter(|it| it.runs_config_of(version) && it.is_active());
+        let lasting = lasting
+            .map(|it| it.launched_at())
+            .filter(|it| is_long_ago(*it));
+        let (n_lasting, last_launch) = lasting
+            .fold((0, failures.last_lasting_launch), |(n, last), it| {
+                (n + 1, last.max(Some(it)))
+            });
+        let has_lasted_since = |time| last_launch >= Some(time);
+        let is_loop = end.0.saturating_sub(start.0) < LOOP_WINDOW_MS || !has_lasted_since(start);
+        let has_recovered = has_lasted_since(end) || n_lasting >= version.app.instances;
+        is_loop && !(is_long_ago(end) && has_recovered)
     }
 }

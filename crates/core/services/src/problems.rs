@@ -17,8 +17,8 @@ use regency_state::model::{Agent, Evacuation};
 use regency_types::{ClusterTime, DurationMs};
 
 use self::availability::{
-    degraded_message, deployment_shortage_message, down_message, failing_message, gated_message,
-    is_starting,
+    degraded_message, deployment_shortage_message, down_message, failing_fallback_message,
+    failing_message, gated_message, is_starting,
 };
 pub(crate) use self::leftovers::orphan_message;
 use self::leftovers::{lost_volume_message, undestroyed_message};
@@ -77,6 +77,8 @@ fn add_app_problems(
     }
     if service.status(catalog.state.wall()) == Status::Failing {
         add("service-failing", failing_message(service));
+    } else if let Some(message) = failing_fallback_message(service, catalog.state.wall()) {
+        add("service-failing", message);
     }
     let is_down = definition.app.instances > 0 && service.counts().serving == 0;
     if is_down && !is_starting(catalog, service, now) {
@@ -116,7 +118,9 @@ pub fn unfinished_drains(catalog: &Catalog, state: &State, rights: &dyn Rights) 
             None => false,
             Some(Evacuation::Drain | Evacuation::Decommission) => true,
             // Scaling in lets jobs run to their end.
-            Some(Evacuation::ScaleIn) => !evacuation::apps_on(catalog, agent).is_empty(),
+            Some(Evacuation::ScaleIn) => {
+                !evacuation::apps_on(catalog, agent).is_empty() || has_window_begun(agent)
+            }
             Some(Evacuation::Maintenance) => has_window_begun(agent),
         };
         should_be_empty && agent.is_registered() && !agent.tasks.is_empty()

@@ -17,6 +17,7 @@ pub use self::counts::Counts;
 use self::counts::InstanceMap;
 pub use self::definition::Definition;
 pub use self::status::Status;
+use crate::failure_history::{FailureHistory, FailureRecord};
 use crate::instance::instance_id_of_task;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
@@ -63,6 +64,11 @@ pub struct Service {
     /// The newest ended instance that a restored backup lacked.
     pub(crate) last_adopted: Option<Arc<Instance>>,
     pub(crate) failures: Failures,
+    /// Those of the fallback, unless `failures` still has them.
+    pub(crate) fallback_failures: Failures,
+    /// The last failures among the tasks that the state had since this master started.
+    pub(crate) seen_failures: Vec<Arc<FailureRecord>>,
+    pub(crate) failure_history: Option<Arc<FailureHistory>>,
     /// The versions that are kept, including deletions.
     pub(crate) history: OrdMap<Version, Revision>,
     /// The autoscaler's stored choice of the number of instances.
@@ -97,6 +103,9 @@ impl Service {
             last_failure: None,
             last_adopted: None,
             failures: Failures::default(),
+            fallback_failures: Failures::default(),
+            seen_failures: Vec::new(),
+            failure_history: None,
             history: OrdMap::new(),
             scaled_count: None,
             target_agents: OrdSet::new(),

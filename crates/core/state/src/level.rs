@@ -32,12 +32,16 @@
 //! | 17 | in documents, config files, init steps and sidecars, `beforeDeploy`, `everyAgent`, canaries, and the progress of rollouts |
 //! | 18 | in documents, jobs with `clusters`, and runs that are placed in or by a peer cluster |
 //! | 19 | agents that go down only when their instances and attempts have ended, after [`Command::StartMaintenance`]; in documents, apps with `expand` |
+//! | 20 | in documents, the last failures of each app |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 19;
+pub const FEATURE_LEVEL: u32 = 20;
+
+/// The level from which on each app stores its last failures.
+pub const FEATURE_LEVEL_FAILURE_HISTORY: u32 = 20;
 
 /// The level from which on maintenance waits for the ends of instances and attempts, and apps may have `expand`.
 pub const FEATURE_LEVEL_ROLLOUTS: u32 = 19;

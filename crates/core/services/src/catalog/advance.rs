@@ -15,6 +15,7 @@ use regency_state::{Difference, State};
 use regency_workload::document::SERVICES_PREFIX;
 
 use super::{Catalog, EditToken};
+use crate::document::FAILURES_PREFIX;
 use crate::service::ServiceCache;
 use crate::volume::VolumeSet;
 use crate::{PathId, Service};
@@ -26,6 +27,7 @@ fn is_nothing_known_of(service: &Service) -> bool {
         && service.volumes.is_empty()
         && service.ledger.is_empty()
         && service.review.is_none()
+        && service.failure_history.is_none()
         && service.ended_guard().is_none()
 }
 
@@ -67,7 +69,10 @@ impl Catalog {
                 .or(before)
                 .filter(|it| it.key.starts_with(SERVICES_PREFIX))
             {
-                self.store_usage.replace(before, after);
+                match document.key.starts_with(FAILURES_PREFIX) {
+                    true => self.failure_store_usage.replace(before, after),
+                    false => self.store_usage.replace(before, after),
+                }
                 self.document_changed(&document.key, after.map(|it| &**it));
             }
         }

@@ -60,6 +60,11 @@ impl Catalog {
                     service.refresh_scaled_definition();
                 });
             }
+            // The masters report the unreadable documents of this store. Nothing is decided by them.
+            Some(DocumentKey::Failures(id)) => {
+                let history = document.and_then(|it| document::decode(it).ok());
+                self.edit_service(&id, |service| service.failure_history = history);
+            }
             Some(DocumentKey::Group(id)) => {
                 let group = self
                     .decode_or_note_error(document)

@@ -210,10 +210,8 @@ fn record_end(service: &mut Service, ended: &Arc<Instance>) {
     if ended.has_failed() {
         service.last_failure = Some(Arc::clone(ended));
     }
-    // Only crashes count towards a crash loop: the instance exited by itself, even with success, or was killed by its
-    // health check.
-    let newest_config = service.definition().map(|it| it.config);
-    if ended.has_crashed() && newest_config == Some(ended.labels.config) {
-        service.failures.add(ended);
+    if ended.has_failed() || ended.has_crashed() {
+        service.note_failure(ended);
     }
+    service.count_end(ended);
 }

@@ -22,6 +22,8 @@ pub(super) struct AppIndex {
     pub(super) with_spare_versions: BTreeSet<PathId>,
     /// Deleted apps of which only versions are left, by the version of their deletion.
     pub(super) deleted: BTreeSet<(Version, PathId)>,
+    /// Apps whose last failures differ from the stored ones.
+    pub(super) with_outdated_failure_history: BTreeSet<PathId>,
     /// The number of apps in each role.
     pub(super) roles: BTreeMap<String, usize>,
 }
@@ -84,6 +86,9 @@ impl AppIndex {
         } else if exceeds(versions_max) {
             self.expiring.insert(id());
         }
+        if service.has_outdated_failure_history() {
+            self.with_outdated_failure_history.insert(id());
+        }
         // A nearly full store may keep as little as one version.
         if exceeds(1) {
             self.with_spare_versions.insert(id());
@@ -96,6 +101,7 @@ impl AppIndex {
     fn remove(&mut self, service: &Service) {
         self.unsettled.remove(&service.id);
         self.expiring.remove(&service.id);
+        self.with_outdated_failure_history.remove(&service.id);
         self.with_spare_versions.remove(&service.id);
         if let Some(version) = service.deletion_version() {
             self.deleted.remove(&(version, service.id.clone()));

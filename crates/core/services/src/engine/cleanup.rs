@@ -9,7 +9,7 @@ use regency_workload::document;
 use super::app_index::AppIndex;
 use super::version_expiry::expired_versions;
 use super::version_pruning::versions_pruned_for_room;
-use super::{Round, RoundInputs};
+use super::{Round, RoundInputs, failure_history};
 use crate::deployment::DEPLOYMENT_RETENTION;
 use crate::document::DocumentKey;
 use crate::{Deployment, DeploymentEnd};
@@ -42,7 +42,8 @@ pub(super) fn add_writes(inputs: RoundInputs<'_>, index: &AppIndex, round: &mut 
     let writes = std::mem::take(&mut round.writes)
         .into_iter()
         .chain(deployment_writes)
-        .chain(version_removals);
+        .chain(version_removals)
+        .chain(failure_history::writes(inputs, index));
     round.writes = truncate_to_one_entry(writes);
 }
 

@@ -19,6 +19,7 @@ mod demand;
 mod demand_shape;
 mod directives;
 mod every_agent;
+mod failure_history;
 mod fallback;
 mod free_slots;
 mod kill_order;

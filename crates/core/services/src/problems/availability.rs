@@ -1,7 +1,7 @@
 //! The messages about an app that fails, is down, or serves with too few instances. `None` means that it has no such
 //! problem.
 
-use regency_types::{ClusterTime, DurationMs, TaskState};
+use regency_types::{ClusterTime, DurationMs, TaskState, WallTime};
 
 use crate::{Catalog, Definition, Service, Status};
 
@@ -34,6 +34,15 @@ pub(super) fn failing_message(service: &Service) -> String {
         "app {} keeps failing, {} times so far; last: {cause}",
         service.id, failures.count
     )
+}
+
+/// The message for an app whose old version keeps failing while the newest cannot replace it.
+pub(super) fn failing_fallback_message(service: &Service, now: WallTime) -> Option<String> {
+    let id = &service.id;
+    let fallback = service.fallback().filter(|it| it.app.instances > 0)?;
+    service.is_in_crash_loop(&fallback, now).then(|| {
+        format!("the old version of app {id} keeps failing during its upgrade; see 'regency service status {id}'")
+    })
 }
 
 pub(super) fn down_message(service: &Service, definition: &Definition) -> String {

@@ -47,7 +47,12 @@ impl Service {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
         if self.hold_reason().is_some() {
             Status::Held
-        } else if self.failure_message().is_some() || (wanted > 0 && self.is_in_crash_loop(now)) {
+        } else if self.failure_message().is_some()
+            || (wanted > 0
+                && self
+                    .definition()
+                    .is_some_and(|it| self.is_in_crash_loop(it, now)))
+        {
             Status::Failing
         } else if self.deployment.is_some() {
             Status::Deploying

@@ -137,11 +137,10 @@ pub fn status(catalog: &Catalog, service: &Service, newest: &Definition, embed: 
             .collect(),
         tasks: embed.tasks.then(|| task::app_tasks(service).collect()),
         readiness_check_results: embed.readiness.then(|| readiness(service)),
-        last_task_failure: service
+        last_task_failure: embed
             .last_failure
-            .as_deref()
-            .filter(|_| embed.last_failure)
-            .map(task::failure),
+            .then(|| task::last_failure(service))
+            .flatten(),
         task_stats: embed.stats.map(|now| stats(service, newest, now)),
         condition: embed
             .condition

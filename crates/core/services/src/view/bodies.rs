@@ -105,6 +105,8 @@ pub struct AppCondition<'a> {
     pub failure_count: usize,
     /// The last of them, newest first.
     pub failures: Vec<TaskFailure<'a>>,
+    /// The last five failures of any version, newest first. They outlast their tasks.
+    pub last_failures: Vec<TaskFailure<'a>>,
     /// Why instances that were launched do not serve.
     pub obstacle: Option<String>,
     /// `steady`, `waiting`, `halted`, `migrating`, `failed`, `canary` or `replacing`.

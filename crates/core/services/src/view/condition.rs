@@ -61,6 +61,7 @@ pub(super) fn condition<'a>(
     let counts = service.counts();
     let failures = service.failures();
     let attempts = failures.iter().flat_map(|it| &it.attempts);
+    let last_failures = service.last_failures().into_iter();
     let rollout = &service.rollout;
     let awaited_app = rollout
         .wait()
@@ -76,6 +77,9 @@ pub(super) fn condition<'a>(
             .collect(),
         failure_count: failures.map_or(0, |it| it.count),
         failures: attempts.map(|it| task::failure(it)).collect(),
+        last_failures: last_failures
+            .map(|it| task::recorded_failure(&service.id, it))
+            .collect(),
         obstacle: service.obstacle(),
         gate: service.gate(),
         awaited_app: awaited_app.map(ToString::to_string),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::bodies::{AppTask, HealthResult, IpAddress, LocalVolume, TaskFailure};
 use crate::instance::instance_id_of_task;
 use crate::volume::VolumeSet;
-use crate::{Catalog, Definition, Deployment, Instance, PathId, Service};
+use crate::{Catalog, Definition, Deployment, FailureRecord, Instance, PathId, Service};
 
 /// The tasks of an app. An instance that has volumes and no task is listed as finished, as in Marathon.
 pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
@@ -171,6 +171,28 @@ pub(super) fn failure(instance: &Instance) -> TaskFailure<'_> {
         slave_id: instance.task.agent.as_str().into(),
         timestamp: instance.time_of_state(instance.state()).map(timestamp),
     }
+}
+
+pub(super) fn recorded_failure<'a>(app: &'a PathId, record: &'a FailureRecord) -> TaskFailure<'a> {
+    TaskFailure {
+        app_id: app.as_str().into(),
+        task_id: record.task.as_str().into(),
+        version: record.version,
+        state: record.state.name().into(),
+        message: record.message.clone(),
+        host: record.host.as_str().into(),
+        slave_id: record.agent.as_str().into(),
+        timestamp: Some(timestamp(record.ended)),
+    }
+}
+
+/// Marathon's `lastTaskFailure`, for which an exit with success is no failure.
+pub(super) fn last_failure(service: &Service) -> Option<TaskFailure<'_>> {
+    service.last_failure.as_deref().map(failure).or_else(|| {
+        let mut records = service.last_failures().into_iter();
+        let record = records.find(|it| it.state != TaskState::Finished)?;
+        Some(recorded_failure(&service.id, record))
+    })
 }
 
 /// For scripts that configure a proxy: a line for each service port, with the app, the port, and `host:port`

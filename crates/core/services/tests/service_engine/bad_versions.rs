@@ -201,6 +201,25 @@ fn a_crash_loop_at_its_longest_delay_stays_one() {
 }
 
 #[test]
+fn a_crash_loop_that_is_over_does_not_return_with_a_young_instance() {
+    let mut scene = Fixture::new(&["a"]);
+    scene.put("web", app(json!({"healthChecks": [], "backoffSeconds": 0})));
+    for _ in 0..3 {
+        scene.settle();
+        scene.pass(1_000);
+        scene.report(&scene.tasks("web")[0], TaskState::Failed, None);
+    }
+    scene.settle();
+    assert_eq!(status(&scene), Status::Failing);
+    scene.pass(3_600_000);
+    for instances in [0, 1] {
+        scene.put("web", json!({"instances": instances}));
+        scene.settle();
+    }
+    assert_eq!(status(&scene), Status::Running);
+}
+
+#[test]
 fn a_deployment_hides_no_loss_of_instances() {
     let mut scene = Fixture::new(&["a", "b", "c"]);
     let spread = json!({"instances": 3, "constraints": [["hostname", "UNIQUE"]]});

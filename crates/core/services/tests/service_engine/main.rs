@@ -8,6 +8,7 @@ mod deployments;
 mod discovery;
 mod evacuation;
 mod every_agent;
+mod failure_history;
 mod guards;
 mod members;
 mod partitions;

@@ -50,6 +50,8 @@ pub enum Store {
     Settings,
     /// The table of stable ports, at which tasks reach other apps. It has one document for each port number in use.
     StablePorts,
+    /// The last failures of apps. The masters write them, so they take nothing from a team's share.
+    Failures,
 }
 
 /// The limits of one store in one state.
@@ -76,6 +78,7 @@ impl Store {
             Self::Scaling => "scaling",
             Self::Settings => "settings",
             Self::StablePorts => "stable-ports",
+            Self::Failures => "failures",
         }
     }
 
@@ -86,7 +89,9 @@ impl Store {
             Self::Services => LEGACY_TOTAL_LIMIT,
             Self::Jobs => StoreSize::new(150_000, 256 << 20),
             Self::Secrets => StoreSize::new(2_000, 2 << 20),
-            Self::Tokens | Self::Scaling | Self::Settings | Self::StablePorts => self.size_max(),
+            Self::Tokens | Self::Scaling | Self::Settings | Self::StablePorts | Self::Failures => {
+                self.size_max()
+            }
         }
     }
 
@@ -97,7 +102,7 @@ impl Store {
             Self::Services => StoreSize::new(400_000, 256 << 20),
             Self::Jobs => StoreSize::new(500_000, 1 << 30),
             Self::Secrets => StoreSize::new(20_000, 16 << 20),
-            Self::StablePorts => StoreSize::new(1 << 16, 128 << 20),
+            Self::StablePorts | Self::Failures => StoreSize::new(1 << 16, 128 << 20),
             Self::Tokens | Self::Scaling | Self::Settings => StoreSize::new(10_000, 20 << 20),
         }
     }

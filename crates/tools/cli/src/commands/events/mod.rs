@@ -59,7 +59,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             Err(error) if error.is::<MasterSilent>() => subscribe(&client, &mut timeline).await?,
             result => result?,
         };
-        events.extend(app_versions::recent_app_events(&client, flags).await?);
+        events.extend(app_versions::recent_app_events(&client, flags, &events).await?);
         events.sort_by(|a, b| a.time.total_cmp(&b.time));
         flags.print(events, flags.limit)?;
         if flags.follow {

@@ -222,9 +222,13 @@ fn instances_table(app: &App, numbered: &[AppVersion]) -> String {
 }
 
 fn failures_table(app: &App) -> Option<String> {
-    let all = match &app.condition.failures[..] {
-        [] => std::slice::from_ref(app.last_task_failure.as_ref()?),
-        some => some,
+    let all = match (
+        &app.condition.failures[..],
+        &app.condition.last_failures[..],
+    ) {
+        ([], []) => std::slice::from_ref(app.last_task_failure.as_ref()?),
+        ([], of_any_version) => of_any_version,
+        (of_newest_version, _) => of_newest_version,
     };
     let rows = all.iter().map(|failure| {
         [
