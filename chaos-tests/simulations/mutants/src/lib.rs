@@ -346,6 +346,8 @@ mutants! {
         SignalWithoutWithdrawal,
         /// Maintenance reports instances and attempts as lost while they still run.
         LostIsEnded,
+        /// A crash loop is no longer listed once its failures are minutes apart.
+        SlowCrashLoopIsSilent,
 
         // The planner.
         /// Other work goes before an instance that returns to its volume.

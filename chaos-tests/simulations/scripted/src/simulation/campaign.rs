@@ -240,6 +240,23 @@ mod campaigns {
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
+    fn a_fault_that_lasts_for_hours_is_listed_throughout() {
+        assert_holds(Profile::Lasting, 12);
+    }
+
+    #[test]
+    fn a_crash_loop_is_listed_after_a_wait_for_room_and_behind_a_gate() {
+        assert_seeds_hold(Profile::Lasting, &[1_482]);
+        assert_seeds_hold(Profile::Together, &[1_408]);
+    }
+
+    #[test]
+    fn scaling_in_hides_no_overdue_maintenance() {
+        assert_seeds_hold(Profile::Mixed, &[3_891]);
+    }
+
+    #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn migrations_canaries_and_apps_on_every_agent_keep_all_rules() {
         assert_holds(Profile::Applications, 150);
     }

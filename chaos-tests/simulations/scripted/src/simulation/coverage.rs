@@ -124,6 +124,11 @@ const fn floors(profile: Profile) -> Floors {
             ("a bidder pays more than the floor", 330),
             ("a new leader finds a claim", 330),
         ],
+        Profile::Lasting => &[
+            ("W7: the count of an app", 400),
+            ("W7: the emptying of an agent", 10),
+            ("W7: the success of a schedule", 10),
+        ],
         Profile::Sickness => &[
             ("F1: a launch is dropped", 100),
             ("F1: an agent is unfit", 250),
@@ -182,7 +187,11 @@ const fn floors(profile: Profile) -> Floors {
 const fn histories_min(profile: Profile) -> u64 {
     match profile {
         Profile::Mixed | Profile::DamagedApps => 400,
-        Profile::Databases | Profile::Workflows | Profile::Applications | Profile::Together => 100,
+        Profile::Databases
+        | Profile::Workflows
+        | Profile::Applications
+        | Profile::Together
+        | Profile::Lasting => 100,
         Profile::Contention | Profile::Discovery | Profile::Clusters | Profile::Sickness => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
     }

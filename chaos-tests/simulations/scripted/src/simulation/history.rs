@@ -39,9 +39,13 @@ pub(super) fn run(profile: Profile, seed: u64, steps: &[Step], is_traced: bool) 
         if let Err(violation) = comparison::check(&world, seed, steps) {
             world.report(violation);
         }
-        if profile.has_known_workloads() {
+        if profile == Profile::Lasting {
+            world.watch_lasting_faults();
+        } else if profile.has_known_workloads() {
             world.rest();
             world.recover();
+        } else {
+            world.watch();
         }
     }));
     if let Err(panic) = result {
@@ -69,6 +73,7 @@ impl World {
             | Profile::Sickness
             | Profile::Applications
             | Profile::Together
+            | Profile::Lasting
             | Profile::Clusters => {}
             Profile::Preemption => {
                 self.finish_work();
@@ -161,8 +166,9 @@ impl World {
         self.log_is_slow_until = self.wall;
         self.wait(60);
         self.emit(Event::RestBegins);
+        let watched_seconds = self.watch();
         if self.profile == Profile::Contention || !silence::deviations(self).is_empty() {
-            self.wait(REST_SECONDS);
+            self.wait(REST_SECONDS - watched_seconds);
         }
         self.inspect();
         // Long ticks leave the masters few rounds, so they get more before they are judged.

@@ -37,6 +37,7 @@ mod requests;
 mod restores;
 mod routes;
 mod step;
+mod watch;
 mod workflow_requests;
 mod world;
 

@@ -8,13 +8,14 @@ use super::profile::Profile;
 use super::{generator, history};
 
 /// Each seed is tried in these.
-const PROFILES: [Profile; 6] = [
+const PROFILES: [Profile; 7] = [
     Profile::Together,
     Profile::Mixed,
     Profile::Sickness,
     Profile::Applications,
     Profile::Discovery,
     Profile::Preemption,
+    Profile::Lasting,
 ];
 
 /// The first history that breaks a rule with the defect and none without it, in words.

@@ -39,6 +39,9 @@ pub enum Profile {
     /// Applications and jobs on a crowded cluster, with rollbacks, drains and maintenance. The database competes for cpus,
     /// memory is scarce, and processes are slow to stop.
     Together,
+    /// The histories of `mixed` with default delays after failures. Their faults then last for hours, beside an app that
+    /// serves briefly and crashes.
+    Lasting,
 }
 
 impl Profile {
@@ -56,6 +59,7 @@ impl Profile {
                 | Self::Clusters
                 | Self::Sickness
                 | Self::Together
+                | Self::Lasting
         )
     }
 
@@ -67,7 +71,8 @@ impl Profile {
             | Self::Discovery
             | Self::Applications
             | Self::Sickness
-            | Self::Together => &POOLS,
+            | Self::Together
+            | Self::Lasting => &POOLS,
             Self::Contention => &SHARED_POOLS,
             _ => &ALL_POOLS,
         }

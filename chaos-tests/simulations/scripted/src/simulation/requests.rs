@@ -13,6 +13,7 @@ use super::checkers::{Event, Order};
 use super::definitions::{APP_GROUP, AppName, AppSpec, JobKind, JobSpec, WORKFLOW_CHILD};
 use super::machine::{Process, Workload};
 use super::masters::Proposer;
+use super::profile::Profile;
 use super::step::{AppStep, JobStep};
 use super::world::World;
 use crate::cluster::id;
@@ -190,7 +191,18 @@ impl World {
         let migrations = apps.iter().filter_map(AppSpec::migration_job);
         self.releases
             .extend(migrations.map(|it| (it.release.to_string(), Workload::Job(it))));
-        apps.iter().map(AppSpec::json).collect()
+        let definition = |app: &AppSpec| {
+            let mut json = app.json();
+            if self.profile == Profile::Lasting {
+                let is_delay =
+                    |name: &str| name.starts_with("backoff") || name == "maxLaunchDelaySeconds";
+                json.as_object_mut()
+                    .unwrap()
+                    .retain(|name, _| !is_delay(name));
+            }
+            json
+        };
+        apps.iter().map(definition).collect()
     }
 
     /// Uses force only if needed, so that deployments are also taken over. Returns the apps that it changes.

@@ -20,6 +20,7 @@ use super::machine::{Machine, Process, Workload};
 use super::masters::{Masters, Proposer};
 use super::outside::OutsideFramework;
 use super::profile::Profile;
+use super::watch::FlakyApp;
 use crate::Violation;
 
 const START: WallTime = WallTime(1_800_000_000_000);
@@ -45,6 +46,7 @@ pub(super) struct World {
     pub(super) workflow_jobs: BTreeMap<String, WorkflowJob>,
     pub(super) outside: Option<OutsideFramework>,
     pub(super) load: Option<u32>,
+    pub(super) flaky_app: Option<FlakyApp>,
     pub(super) has_machine_program: bool,
     pub(super) provider_fails_until: WallTime,
     pub(super) log_is_slow_until: WallTime,
@@ -86,6 +88,7 @@ impl World {
             workflow_jobs: BTreeMap::new(),
             outside: None,
             load: Some(2),
+            flaky_app: None,
             has_machine_program: false,
             provider_fails_until: START,
             log_is_slow_until: START,

@@ -14,6 +14,7 @@ mod exclusivity;
 mod faultless;
 mod fitness;
 mod guarantees;
+pub(super) mod intentions;
 mod isolation;
 mod kept_room;
 mod oracle;
@@ -68,6 +69,12 @@ impl Finding {
 }
 
 pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
+    let mut all = profile_checkers(profile);
+    all.push(Box::<intentions::IntentionChecker>::default());
+    all
+}
+
+fn profile_checkers(profile: Profile) -> Vec<Box<dyn Checker>> {
     let of_profile: Box<dyn Checker> = match profile {
         Profile::Mixed | Profile::Databases | Profile::Contention => return common(),
         Profile::Discovery => {
@@ -91,6 +98,8 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
         }
         // Its rules span the clusters.
         Profile::Clusters => return Vec::new(),
+        // The common checkers assume short delays after failures.
+        Profile::Lasting => return Vec::new(),
         Profile::Workflows => {
             return vec![
                 Box::new(isolation::IsolationChecker),
@@ -166,6 +175,8 @@ pub(super) enum Event<'a> {
     Tick,
     /// The steps are over, and so is the time that the profile gives their effects.
     Settled,
+    /// A moment between two ticks of even length, after the steps.
+    Watched,
     RestBegins,
     RestEnds,
     Repaired,

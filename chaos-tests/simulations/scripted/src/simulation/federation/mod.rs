@@ -14,10 +14,12 @@ use serde_json::{Value, json};
 
 use self::network::Link;
 use self::rules::StartLedger;
+use super::checkers::{Event, intentions};
 use super::definitions::{JobKind, JobSpec, POOLS, PoolSpec};
 use super::machine::Workload;
 use super::profile::Profile;
 use super::step::{ClusterStep, LinkState, MachineStep, PeerStep, Step};
+use super::watch;
 use super::world::{Outcome, World};
 use crate::job_engine::{self, Principal, job_id};
 use crate::jobs::submission;
@@ -88,9 +90,24 @@ impl Federation {
             }
             self.collect();
         }
+        self.watch();
         self.recover();
         self.collect();
         self.outcome
+    }
+
+    fn watch(&mut self) {
+        for _ in 0..watch::N_TICKS {
+            self.worlds.iter().for_each(|it| it.emit(Event::Watched));
+            if self
+                .worlds
+                .iter()
+                .all(|it| intentions::missed_intentions(it).is_empty())
+            {
+                break;
+            }
+            self.tick(watch::TICK_SECONDS);
+        }
     }
 
     fn tick(&mut self, seconds: u64) {

@@ -23,7 +23,7 @@ const SCHEDULE_STEPS: [ScheduleStep; 4] = [
 pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
     let mut rng = Rng::new(seed);
     match profile {
-        Profile::Mixed => features::mixed(rng),
+        Profile::Mixed | Profile::Lasting => features::mixed(rng),
         Profile::Discovery => with_discovery(features::mixed(rng)),
         Profile::Sickness => with_sickness(features::mixed(rng), Rng::new(!seed)),
         Profile::Applications if seed.is_multiple_of(30) => {
