@@ -3,7 +3,7 @@
 //! Agents report the cpu time of each container as a running total. If it grows by 0.25 s between two readings that are
 //! 0.5 s apart, the container uses 0.5 cpus. Memory is taken from the second reading.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::Json;
@@ -33,7 +33,7 @@ pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, Work
         .authorize(Action::GetEndpoints, Some(CONTAINERS))?;
     let cx = &request.cx;
     let state = cx.consensus.state().get().state.clone();
-    let ids = select_agents(&state, request.parameters.all("agent").next())?;
+    let ids = select_agents(&state, &Vec::from_iter(request.parameters.all("agent")))?;
     // A measurement counts against the same limit as the requests for files that this master forwards to agents.
     let _permit = cx.agent_files.requests.try_acquire().map_err(|_| {
         WorkloadError::unavailable(
@@ -54,19 +54,23 @@ pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, Work
     }))
 }
 
-/// The agents that match `agent_name`; without a name, all agents.
-fn select_agents(state: &State, agent_name: Option<&str>) -> Result<Vec<AgentId>, WorkloadError> {
-    let selected = match agent_name {
-        Some(name) => names::resolve(state.agents(), |agent| {
-            names::match_agent(name, agent.id.as_str(), &agent.spec.hostname)
-        }),
-        None => state.agents().collect(),
-    };
-    let ids: Vec<_> = selected.into_iter().map(|agent| agent.id.clone()).collect();
-    if let Some(name) = agent_name
-        && ids.is_empty()
-    {
-        return Err(Error::unknown("Agent", name).into());
+/// The agents that match one of the names; without names, all agents.
+fn select_agents(state: &State, agent_names: &[&str]) -> Result<BTreeSet<AgentId>, WorkloadError> {
+    let mut ids = BTreeSet::new();
+    for &name in agent_names {
+        let matching = match name.parse().ok().and_then(|id| state.agent(&id)) {
+            Some(agent) => vec![agent],
+            None => names::resolve(state.agents(), |agent| {
+                names::match_agent(name, agent.id.as_str(), &agent.spec.hostname)
+            }),
+        };
+        if matching.is_empty() {
+            return Err(Error::unknown("Agent", name).into());
+        }
+        ids.extend(matching.into_iter().map(|agent| agent.id.clone()));
+    }
+    if agent_names.is_empty() {
+        ids.extend(state.agents().map(|agent| agent.id.clone()));
     }
     if ids.len() > AGENTS_MAX {
         return Err(Error::Parameter(format!(
@@ -87,7 +91,7 @@ struct AgentReadings {
 async fn read_twice(
     http: &Http,
     state: &State,
-    ids: Vec<AgentId>,
+    ids: BTreeSet<AgentId>,
 ) -> BTreeMap<AgentId, AgentReadings> {
     let first_by_agent = BTreeMap::from_iter(read_all(http, state, CONTAINERS, ids).await);
     let responsive_agents: Vec<_> = first_by_agent

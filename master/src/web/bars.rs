@@ -156,9 +156,13 @@ pub(super) fn measured_usage(usage: &Usage, task: Option<&TaskKey>) -> Markup {
         .unwrap_or_default()
 }
 
-fn usage_card(tasks: Consumption, machine: Option<MachineUsage>) -> Markup {
+/// A measured amount of a resource against its limit.
+pub(super) fn gauge(name: &str, used: f64, total: f64) -> Markup {
     let milli = |value| Milli::from_f64(value).unwrap_or_default();
-    let gauge = |name, used, total| used_share_bar(name, milli(used), milli(total));
+    used_share_bar(name, milli(used), milli(total))
+}
+
+fn usage_card(tasks: Consumption, machine: Option<MachineUsage>) -> Markup {
     let mut rows = vec![
         ("CPUs in use", gauge("cpus", tasks.cpus_used, tasks.cpus)),
         ("Memory in use", gauge("mem", tasks.mem_used, tasks.mem)),

@@ -75,7 +75,7 @@ fn summary_list(summary: &ClusterSummary) -> Markup {
     let ClusterSummary { free, total, .. } = summary;
     let problems = html! {
         @if summary.problems.is_empty() { "none" }
-        @for (runbook, count) in &summary.problems { div.warn { (count) " " code { (clip_name(runbook)) } } }
+        @for (runbook, count) in &summary.problems { div.warn { (count) " " (super::runbooks::link(runbook)) } }
     };
     definition_list(vec![
         ("Leader", html! { (clip_name(&summary.leader)) }),

@@ -12,6 +12,7 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::instance_usage::UsageSampler;
 use super::leader_query::LeaderQuery;
 use super::page::Page;
 use super::page_context::PageContext;
@@ -126,6 +127,7 @@ fn sees_everything(caller: &Caller) -> bool {
 async fn render_loop(web_state: WebState, key: RenderingKey, updates: watch::Sender<Bytes>) {
     let mut states = web_state.cx.consensus.state();
     let mut query_cache = LeaderQueryCache::new();
+    let mut usage_sampler = UsageSampler::default();
     let mut has_failed = false;
     while let Some(visitor) = web_state
         .live_pages
@@ -135,6 +137,7 @@ async fn render_loop(web_state: WebState, key: RenderingKey, updates: watch::Sen
         let query = leader_query::query_for_page(&context, &key.page);
         query_cache.refresh(&web_state, &visitor, query).await;
         context.leader_query_html.clone_from(&query_cache.html);
+        context.instance_usage = usage_sampler.poll(&web_state, &visitor, &context, &key.page);
         let page = key.page.clone();
         match spawn_on_read_pool(move || render_update_event(&context, &page)).await {
             Ok(event) if event == *updates.borrow() => {}

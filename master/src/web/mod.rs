@@ -11,7 +11,7 @@
 //! | `/ui/agents`, `/ui/agents/ID` | agents | [`agents`] |
 //! | `/ui/frameworks`, `/ui/frameworks/ID` | frameworks, and why one gets no offers | [`frameworks`], [`leader_query`] |
 //! | `/ui/tasks`, `/ui/tasks/FRAMEWORK/TASK` | tasks, with their output | [`tasks`], [`task`], [`logs`] |
-//! | `/ui/services`, `/ui/services/APP` | apps, groups and deployments | [`services`], [`service`] |
+//! | `/ui/services`, `/ui/services/APP` | apps, groups and deployments | [`services`], [`service`], [`timeline`], [`instance_usage`] |
 //! | `/ui/volumes`, `/ui/agent-groups` | persistent volumes; agent groups | [`volumes`], [`agent_groups`] |
 //! | `/ui/jobs`, `/ui/jobs/ID`, `/ui/jobs/ID/RUN` | jobs and their runs | [`jobs`], [`runs`], [`workflow`] |
 //! | `/ui/pools`, `/ui/pools/NAME` | pools, prices and budgets; the work in one | [`pools`], [`pool`] |
@@ -19,6 +19,7 @@
 //! | `/ui/agents/ID/files?path=…` | files of an agent | [`files`] |
 //! | `…/kill`, `…/teardown`, `…/drain`, `…/reactivate` | what will happen (GET), and the call (POST) | [`action`] |
 //! | `/ui/actions/…` | the same for apps and jobs; a shell in a task | [`workload_action`], [`editor`], [`terminal`] |
+//! | `/ui/runbooks/NAME` | what to do about a problem | [`runbooks`] |
 //! | `/ui/live?page=…` | updates of pages | [`live`], [`live_pages`] |
 //!
 //! A page is a function of a [`page_context::PageContext`]. [`handlers`] create one, and query the leader and agents on
@@ -43,6 +44,7 @@ mod files;
 mod fragments;
 mod frameworks;
 mod handlers;
+mod instance_usage;
 mod jobs;
 mod layout;
 mod leader_query;
@@ -58,6 +60,7 @@ mod page_context;
 mod pool;
 mod pools;
 mod roles;
+mod runbooks;
 mod runs;
 mod sandbox;
 mod service;
@@ -69,6 +72,7 @@ mod task;
 mod tasks;
 mod terminal;
 mod terminal_screen;
+mod timeline;
 mod visitor;
 mod volumes;
 mod workflow;
@@ -114,6 +118,7 @@ pub(crate) fn routes(web_state: WebState) -> Router {
         .route("/ui", get(handlers::show))
         .route("/ui/api", get(api_reference::show))
         .route(terminal::ROUTE, get(terminal::page).post(terminal::start))
+        .route("/ui/runbooks/{name}", get(runbooks::show))
         .route("/ui/live", get(live::live))
         .route("/ui/assets/{name}", get(assets::asset))
         .route("/ui/agents/{agent}/files", get(files::files))

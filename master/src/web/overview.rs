@@ -200,7 +200,7 @@ pub(super) fn problem_list(problems: &[Problem]) -> Markup {
         let is_critical = problem.severity == Severity::Critical;
         html! {
             p.note.bad[is_critical].warn[!is_critical] {
-                a href=(subject_page(problem).path()) { (problem.message) } " (runbook " code { (problem.runbook) } ")"
+                a href=(subject_page(problem).path()) { (problem.message) } " (runbook " (super::runbooks::link(&problem.runbook)) ")"
             }
         }
     };

@@ -12,6 +12,7 @@ use regency_services::Catalog;
 use regency_state::State;
 use regency_types::NodeId;
 
+use super::instance_usage::InstanceUsage;
 use super::visitor::Visitor;
 use crate::access::view_filter::ViewFilter;
 use crate::api::spawn_on_read_pool;
@@ -50,6 +51,8 @@ pub(super) struct PageContext {
     /// The rendered response to the page's [`LeaderQuery`](super::leader_query::LeaderQuery). `None` if the page has
     /// no query, or the visitor is not authorized to make it.
     pub(super) leader_query_html: Option<Markup>,
+    /// Empty except in the live updates of an app's page.
+    pub(super) instance_usage: Arc<InstanceUsage>,
 }
 
 /// The content of the status line at the top of every page.
@@ -122,6 +125,7 @@ impl PageContext {
             allows_actions: cx.ui.ui == UiMode::Full,
             has_peers: !cx.clusters.links().is_empty(),
             leader_query_html: None,
+            instance_usage: Arc::default(),
             catalog: cx.services.catalog(consensus),
             jobs: Some(Arc::clone(&cx.jobs)),
             rights: WorkloadRights(visitor.caller.clone()),

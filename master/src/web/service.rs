@@ -1,23 +1,26 @@
-//! The web page of one app: its status, instances, failures and versions. [`super::logs`] adds its output.
+//! The web page of one app: its status, instances and versions. [`super::logs`] adds its output.
 
 use maud::{Markup, html};
 use regency_api::plan::{AppVersion, VersionOutcome};
+use regency_api::usage::Consumption;
 use regency_services::view::bodies::RolloutGate;
 use regency_services::{Instance, PathId, Service, Status, Version, view};
 use regency_types::TaskState;
 
+use super::bars::gauge;
 use super::column::Column;
 use super::editor::change_list;
 use super::fragments::{
-    agent_link, badge, clip_name, clip_text, command_block, count_text, definition_list, heading,
+    agent_link, badge, clip_name, clip_text, command_block, definition_list, heading,
     mebibytes_text, searchable_task_ids, task_link, task_state_badge, time_element,
 };
+use super::instance_usage::InstanceUsage;
 use super::page_context::PageContext;
 use super::services::{self, AppRow};
 use super::table::{paginated_table, short_table};
 use super::table_query::TableQuery;
 use super::workload_action::WorkloadVerb;
-use super::{checks, endpoints, logs, service_parts, volumes};
+use super::{checks, endpoints, logs, service_parts, timeline, volumes};
 
 /// Renders the page; `None` if the app is not found.
 pub(super) fn page(context: &PageContext, id: &str, table_query: &TableQuery) -> Option<Markup> {
@@ -28,6 +31,7 @@ pub(super) fn page(context: &PageContext, id: &str, table_query: &TableQuery) ->
         status,
     } = row;
     let app = &definition.app;
+    let versions = view::plan::versions(&context.catalog, service, &context.rights).versions;
     let buttons = html! {
         @if service.gate() == Some(RolloutGate::CanaryServing) { (WorkloadVerb::Promote.button(context, id)) }
         @if app.autoscale.is_none() && !app.every_agent { (WorkloadVerb::Scale.button(context, id)) }
@@ -44,29 +48,33 @@ pub(super) fn page(context: &PageContext, id: &str, table_query: &TableQuery) ->
         @if let Some(reason) = &definition.rollback_reason {
             p #rollback .note.warn { "The last upgrade was " (clip_text(reason)) }
         }
-        @if let Some(instance) = &service.last_failure {
-            p #failure .note.bad[status != Status::Running] {
-                "Last failure"
-                @if let Some(time) = instance.time_of_state(instance.state()) {
-                    ", " (time_element(time))
-                }
-                ": "
-                (clip_text(&instance.cause_of_end())) " (" (task_link(&instance.task.key)) ")"
-            }
-        }
+        @if let Some(failure) = last_failure(service) { p #failure .note.bad[status != Status::Running] { (failure) } }
         @if let Some(queue_and_scaling) = &context.leader_query_html { div #why { (queue_and_scaling) } }
         (summary_card(row))
         (services::deployments(context, |deployment| service.deployment.as_ref() == Some(&deployment.id)))
         h2 { "Instances" }
-        (instance_table(service, table_query))
-        (failure_table(service))
+        (instance_table(service, &context.instance_usage, table_query))
+        @if let Some(error) = context.instance_usage.errors.first() { p.note.warn { "Not all use was measured: " (clip_text(error)) } }
+        (timeline::section(service, &versions))
         (endpoints::section(context, &service.id))
         (checks::section(app))
         (service_parts::mount_table(app))
         (volumes::app_section(context, app))
         (service_parts::member_table(app))
         (service_parts::config_files(app))
-        section #versions { (version_table(context, service)) }
+        section #versions { (version_table(context, service, versions)) }
+    })
+}
+
+fn last_failure(service: &Service) -> Option<Markup> {
+    let record = *service.last_failures().first()?;
+    let instance = service
+        .last_failure
+        .as_ref()
+        .filter(|it| *it.id() == record.task);
+    Some(html! {
+        "Last failure, " (time_element(record.ended)) ": " (clip_text(&record.message))
+        @if let Some(instance) = instance { " (" (task_link(&instance.task.key)) ")" }
     })
 }
 
@@ -109,7 +117,7 @@ fn summary_card(row: AppRow<'_>) -> Markup {
 }
 
 /// The number of a version or, if it is no longer kept, its time.
-fn version_name(service: &Service, version: Version) -> String {
+pub(super) fn version_name(service: &Service, version: Version) -> String {
     service
         .version_number(version)
         .map_or_else(|| version.to_string(), |number| format!("v{number}"))
@@ -136,10 +144,11 @@ pub(super) fn ports_text(instance: &Instance) -> String {
     Vec::from_iter(instance.ports().iter().map(u16::to_string)).join(", ")
 }
 
-fn instance_table(service: &Service, table_query: &TableQuery) -> Markup {
+fn instance_table(service: &Service, usage: &InstanceUsage, table_query: &TableQuery) -> Markup {
     struct Row<'a> {
         instance: &'a Instance,
         service: &'a Service,
+        usage: Option<Consumption>,
     }
     let columns = [
         Column::text("ID", |row: &Row<'_>| {
@@ -159,36 +168,30 @@ fn instance_table(service: &Service, table_query: &TableQuery) -> Markup {
         Column::text("Host", |row: &Row<'_>| row.instance.hostname().to_owned()).rendered_by(
             |row| agent_link(row.instance.task.agent.as_str(), row.instance.hostname()),
         ),
+        Column::markup("CPUs in use", |row: &Row<'_>| {
+            row.usage
+                .map(|it| gauge("cpus", it.cpus_used, it.cpus))
+                .unwrap_or_default()
+        })
+        .hidden_if_empty(),
+        Column::markup("Memory in use", |row: &Row<'_>| {
+            row.usage
+                .map(|it| gauge("mem", it.mem_used, it.mem))
+                .unwrap_or_default()
+        })
+        .hidden_if_empty(),
         Column::text("Ports", |row: &Row<'_>| ports_text(row.instance)).hidden_if_empty(),
         Column::text("Started as", |row: &Row<'_>| {
             version_name(row.service, row.instance.version())
         }),
         Column::markup("Logs", |row: &Row<'_>| logs::links(&row.instance.task)),
     ];
-    let rows = service
-        .instances()
-        .map(|instance| Row { instance, service });
+    let rows = service.instances().map(|instance| Row {
+        instance,
+        service,
+        usage: usage.by_task.get(instance.id().as_str()).copied(),
+    });
     paginated_table("instances", &columns, rows.collect(), table_query)
-}
-
-fn failure_table(service: &Service) -> Markup {
-    let Some(failures) = service.failures() else {
-        return html! {};
-    };
-    let columns = [
-        Column::markup("ID", |row: &&Instance| task_link(&row.task.key)),
-        Column::time("Ended", |row: &&Instance| row.time_of_state(row.state())),
-        Column::text("Host", |row: &&Instance| row.hostname().to_owned()),
-        Column::text("Cause", |row: &&Instance| row.cause_of_end()),
-        Column::markup("Logs", |row: &&Instance| logs::links(&row.task)),
-    ];
-    let rows: Vec<&Instance> = failures.attempts.iter().map(AsRef::as_ref).collect();
-    html! {
-        section #failures {
-            (short_table("failed instances", &columns, &rows))
-            p.dim { (count_text(failures.count, "failure")) " of this configuration." }
-        }
-    }
 }
 
 struct VersionRow<'a> {
@@ -215,7 +218,11 @@ impl VersionRow<'_> {
     }
 }
 
-fn version_table(context: &PageContext, service: &Service) -> Markup {
+fn version_table(
+    context: &PageContext,
+    service: &Service,
+    newest_first: Vec<AppVersion>,
+) -> Markup {
     let columns = [
         Column::markup("Version", VersionRow::link),
         Column::text("Outcome", |row: &VersionRow<'_>| {
@@ -237,7 +244,6 @@ fn version_table(context: &PageContext, service: &Service) -> Markup {
         Column::markup("Changes", VersionRow::changes).hidden_if_empty(),
         Column::markup("Action", VersionRow::rollback_link).hidden_if_empty(),
     ];
-    let newest_first = view::plan::versions(&context.catalog, service, &context.rights).versions;
     let rows = newest_first
         .into_iter()
         .enumerate()

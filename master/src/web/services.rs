@@ -104,8 +104,7 @@ fn columns<'a>() -> [Column<AppRow<'a>>; 8] {
             .rendered_by(|row| html! { (mebibytes_text(row.instance_mem())) }),
         Column::time("Changed", |row| Some(row.definition.version.0)),
         Column::time("Last failure", |row| {
-            let instance = row.service.last_failure.as_ref()?;
-            instance.time_of_state(instance.state())
+            Some(row.service.last_failures().first()?.ended)
         }),
     ]
 }

@@ -9,7 +9,7 @@ use super::table_query::TableQuery;
 use crate::metrics::web;
 
 /// Rows on a page.
-const ROWS_MAX: usize = 100;
+pub(super) const ROWS_MAX: usize = 100;
 /// Rows of a table that links to the full list.
 const FIRST_ROWS_MAX: usize = 10;
 

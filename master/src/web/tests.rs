@@ -62,6 +62,7 @@ fn page_context(cluster: &Cluster) -> PageContext {
         allows_actions: true,
         has_peers: false,
         leader_query_html: None,
+        instance_usage: Arc::default(),
         catalog: regency_services::Catalog::from_state(&cluster.state),
         rights: crate::workload::WorkloadRights(regency_auth::Caller::default()),
         is_filtered: false,

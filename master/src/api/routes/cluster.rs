@@ -160,7 +160,7 @@ fn add_agent_routes(api: &mut RouteTable) {
     api.section("agents", Operator, "Agents, and the tasks on them.");
     api.add("GET /regency/usage get_usage", "Measure cpu and memory")
         .handler(usage::measure)
-        .query::<String>("agent", "An id or host name.")
+        .query::<String>("agent", "An id or host name. It may be repeated.")
         .returns::<Usage>(200);
     api.add(
         "POST /regency/exec start_exec",
