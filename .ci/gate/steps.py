@@ -125,6 +125,9 @@ def _downloads() -> list[Step]:
             "command -v nft || { apt-get -q update && apt-get -qy install --no-install-recommends nftables; }",
             has.installed_or(apt + has.root(), "nft"),
         ),
+        download(
+            "rsyslog", "rsyslog", "chaos-tests/system/monitoring/run --install", has.installed_or(apt, "rsyslogd")
+        ),
         download("grafana", "Grafana's library for data", "grafana/frames/test --install", npm),
         download("spark", "PySpark", "chaos-tests/clients/spark/run --install", has.programs("javac")),
         download("clients", "Mesos clients from PyPI", pypi_clients, ()),
@@ -340,6 +343,7 @@ def _black_box_tests() -> list[Step]:
         test(
             "discovery", "the example of its page", f"chaos-tests/system/discovery/run {PROGRAM}", 60, "get-discovery"
         ),
+        test("shipper", "rsyslog ships output", f"chaos-tests/system/monitoring/run {PROGRAM}", 60, "get-rsyslog"),
         test("applications", "the shop", f"chaos-tests/system/applications/run {PROGRAM}", 180, "get-applications"),
         test(
             "peers", "runs overflow to a peer cluster; access", f"chaos-tests/system/clusters/run {PROGRAM} short", 150

@@ -1,9 +1,11 @@
 """What tasks use, which limits they exceed, and agents that cannot run containers."""
 
-from .panels import BLUE, GREEN, ORANGE, RED, column, dashboard, lines, query, row, stat, table
+from .panels import BLUE, GREEN, ORANGE, RED, Json, column, dashboard, lines, query, row, stat, table
 from .problems import CONTAINERS_UID
-from .queries import AGENT, cluster
+from .queries import AGENT, CLUSTER, cluster
+from .workloads import NOT_RUNNING
 
+NO_KILLS = "No app was out of memory"
 UNLIMITED = "No agent has control groups, or nothing runs"
 LIMIT_COLORS = {"memory": RED, "disk": ORANGE, "other": BLUE}
 
@@ -70,6 +72,7 @@ def build():
                     steps=[(GREEN, None), (ORANGE, 0.5)], decimals=0, empty="No agent is scraped",
                 )),
             ),
+            row(7, (8, _memory_kills()), (8, _fullest("app", "app", "App")), (8, _fullest("job", "job_id", "Job"))),
             row(
                 8,
                 (12, _roles()),
@@ -105,6 +108,40 @@ def build():
                 (12, _agents()),
             ),
         ],
+    )
+
+
+def _memory_kills() -> Json:
+    kills = f'increase(regency_app_instance_ends_total{{{CLUSTER}, cause="memory"}}[1h])'
+    return table(
+        "Apps out of memory, last hour",
+        "Healthy: none. Ask their owners to request more.",
+        [query(f"topk(20, round(sum by (app, role) ({kills})) > 0)")],
+        [column("app", "App"), column("role", "Role", 110), column("Value", "Kills", 70, decimals=0)],
+        ["limits-exceeded"],
+        sort="Kills",
+        empty=NO_KILLS,
+    )
+
+
+def _fullest(kind: str, label: str, title: str) -> Json:
+    def total(name: str) -> str:
+        return f"sum by ({label}, role, instance) (regency_{kind}_{name}{{{CLUSTER}}})"
+
+    share = f"max by ({label}, role) ({total('memory_bytes')} / ({total('memory_limit_bytes')} > 0))"
+    steps = [(GREEN, None), (ORANGE, 0.8), (RED, 0.95)]
+    return table(
+        f"{title}s closest to their memory limit",
+        "On the agent where each is closest. Healthy: below 80 %.",
+        [query(f"topk(20, {share})")],
+        [
+            column(label, title),
+            column("role", "Role", 110),
+            column("Value", "Used", 80, unit="percentunit", decimals=0, steps=steps, colored="text"),
+        ],
+        ["limits-exceeded"],
+        sort="Used",
+        empty=NOT_RUNNING,
     )
 
 

@@ -52,7 +52,7 @@ def dashboard(uid: str, title: str, description: str, rows: Sequence[Row], varia
         "tags": ["regency"],
         "schemaVersion": 36,
         "version": 2,
-        "editable": True,
+        "editable": False,
         "graphTooltip": 1,
         "time": {"from": "now-1h", "to": "now"},
         "refresh": "10s",

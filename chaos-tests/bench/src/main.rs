@@ -43,7 +43,7 @@ enum Command {
     Failover(failover::Flags),
     /// Fail the leader repeatedly and measure how soon a task runs that a follower receives at that moment.
     TaskFailover(task_failover::Flags),
-    /// Measure the cost of writes with and without a metrics scrape of the leader each second.
+    /// Measure the cost of writes with and without scrapes of the leader's metrics.
     Scrape(scrape::Flags),
     /// Measure task launches on an agent with and without container limits.
     Isolation(isolation::Flags),

@@ -1,4 +1,4 @@
-//! `regency-bench scrape`: a benchmark of the cost of a metrics scrape each second.
+//! `regency-bench scrape`: a benchmark of the cost of scraping the leader's metrics.
 //!
 //! It measures CPU time per committed write and writes per second, with and without scrapes, in pairs of consecutive
 //! periods.
@@ -13,10 +13,13 @@ use regency_client::Http;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
+use crate::leader::Leader;
 use crate::raft::cpu_of;
-use crate::stats;
+use crate::{services, stats};
 
-const SCRAPE_EVERY: Duration = Duration::from_secs(1);
+const WORKLOADS_PATH: &str = "/metrics/workloads";
+const APPS_PER_AGENT: u32 = 100;
+const N_IDLE_SCRAPES: u32 = 10;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The headers that Prometheus sends.
 const SCRAPE_HEADERS: [(&str, &str); 2] = [
@@ -35,6 +38,14 @@ pub(crate) struct Flags {
     #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
     period: Duration,
 
+    /// Time between two scrapes.
+    #[arg(long, default_value = "1s", value_parser = humantime::parse_duration)]
+    every: Duration,
+
+    /// Run so many apps of one instance on simulated agents, and scrape /metrics/workloads instead of /metrics.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    apps: Option<u32>,
+
     /// Number of clients that write to the leader, each with one request in flight.
     #[arg(long, default_value_t = 16)]
     clients: usize,
@@ -49,10 +60,48 @@ pub(crate) async fn run(flags: Flags) -> anyhow::Result<()> {
         Some(path) => path.clone(),
         None => std::env::current_exe()?.with_file_name("regency"),
     };
-    let cluster = Cluster::start(&binary, &[]).await?;
-    let result = measure(&cluster, &flags).await;
+    let without_agents = Vec::from_iter(flags.apps.map(|_| "--agents=0".to_owned()));
+    let cluster = Cluster::start(&binary, &without_agents).await?;
+    let result = match flags.apps {
+        None => measure(&cluster, &flags, "/metrics").await,
+        Some(n_apps) => {
+            let work = async |leader: &Leader| {
+                leader.create(0..n_apps, 1).await?;
+                measure_idle_scrapes(leader, n_apps).await?;
+                measure(&cluster, &flags, WORKLOADS_PATH).await
+            };
+            services::with_agents(&cluster, n_apps.div_ceil(APPS_PER_AGENT), n_apps, work).await
+        }
+    };
     cluster.stop().await?;
     result
+}
+
+async fn measure_idle_scrapes(leader: &Leader, n_apps: u32) -> anyhow::Result<()> {
+    let http = Http::default();
+    let text = http
+        .get(&leader.address, WORKLOADS_PATH, ANSWER_TIMEOUT)
+        .await?
+        .text();
+    let n_serving = text
+        .lines()
+        .filter(|it| it.ends_with(r#"state="serving"} 1"#))
+        .count();
+    ensure!(
+        n_serving == n_apps as usize,
+        "{n_serving} of {n_apps} apps have a series with a serving instance"
+    );
+    let pid = leader.pid.to_string();
+    let before = cpu_of(&pid)?;
+    for _ in 0..N_IDLE_SCRAPES {
+        scrape_once(&http, &leader.address, WORKLOADS_PATH).await?;
+    }
+    let cpu = cpu_of(&pid)?.saturating_sub(before) / N_IDLE_SCRAPES;
+    println!(
+        "{n_apps} apps, {} bytes: a scrape of the idle leader takes {cpu:.1?} of its processor time\n",
+        text.len()
+    );
+    Ok(())
 }
 
 /// The work of a master in one period.
@@ -73,7 +122,7 @@ impl Period {
     }
 }
 
-async fn measure(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
+async fn measure(cluster: &Cluster, flags: &Flags, path: &str) -> anyhow::Result<()> {
     let (leader, term) = cluster.whole().await?;
     let master = cluster.masters.iter().find(|master| master.id == leader);
     let address = &master.context("the leader is not one of them")?.http;
@@ -89,7 +138,7 @@ async fn measure(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
         let writes = written.load(Ordering::Relaxed);
         let mut scrapes = Vec::new();
         if with_scrapes {
-            let scraping = scrape(address, &mut scrapes);
+            let scraping = scrape(address, path, flags.every, &mut scrapes);
             if let Ok(failed) = tokio::time::timeout(flags.period, scraping).await {
                 failed?;
             }
@@ -145,18 +194,28 @@ async fn measure(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Scrapes each second, for ever.
-async fn scrape(address: &str, took: &mut Vec<Duration>) -> anyhow::Result<()> {
+/// Never returns without an error.
+async fn scrape(
+    address: &str,
+    path: &str,
+    every: Duration,
+    took: &mut Vec<Duration>,
+) -> anyhow::Result<()> {
     let http = Http::default();
-    let mut tick = tokio::time::interval(SCRAPE_EVERY);
+    let mut tick = tokio::time::interval(every);
     loop {
         tick.tick().await;
         let begun = Instant::now();
-        let answer = http.get_with(address, "/metrics", &SCRAPE_HEADERS, ANSWER_TIMEOUT);
-        let status = answer.await?.status;
-        ensure!(status.is_success(), "/metrics answers {status}");
+        scrape_once(&http, address, path).await?;
         took.push(begun.elapsed());
     }
+}
+
+async fn scrape_once(http: &Http, address: &str, path: &str) -> anyhow::Result<()> {
+    let answer = http.get_with(address, path, &SCRAPE_HEADERS, ANSWER_TIMEOUT);
+    let status = answer.await?.status;
+    ensure!(status.is_success(), "{path} answers {status}");
+    Ok(())
 }
 
 /// Commits changes of a weight, one after the other, for ever.

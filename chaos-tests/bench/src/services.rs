@@ -3,6 +3,7 @@
 //! It measures deployment time, commit latency and the leader's memory on simulated agents, first with one app and then
 //! with all.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -53,47 +54,55 @@ pub(crate) async fn run(flags: Flags) -> anyhow::Result<()> {
         &["--agents=0".to_owned()],
     )
     .await?;
-    let result = with_agents(&cluster, &flags).await;
+    let n_instances = flags.apps * flags.instances;
+    let result = with_agents(&cluster, flags.agents, n_instances, async |leader| {
+        measure(leader, &flags).await
+    })
+    .await;
     cluster.stop().await?;
     result
 }
 
-async fn with_agents(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
+/// Does the work beside simulated agents, which have twice the room that so many instances need.
+pub(crate) async fn with_agents(
+    cluster: &Cluster,
+    n_agents: u32,
+    n_instances: u32,
+    work: impl AsyncFnOnce(&Leader) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let leader = Leader::find(cluster).await?;
     let status = leader.get("/regency/status").await?;
     let port = status["leader"]["agent"]
         .as_str()
         .context("the leader names no port for agents")?;
-    let cpus =
-        (2.0 * CPUS * f64::from(flags.apps * flags.instances) / f64::from(flags.agents)).ceil();
-    let mut agents: JoinSet<_> = (0..flags.agents)
+    let cpus = (2.0 * CPUS * f64::from(n_instances) / f64::from(n_agents)).ceil();
+    let mut agents: JoinSet<_> = (0..n_agents)
         .map(|n| {
             let agent = SimulatedAgent::new(n, cpus, std::sync::Arc::default());
             let dial = regency_agent::attach::dial(regency_tls::Connector::default());
             agent.run(vec![port.to_owned()], dial.clone(), dial)
         })
         .collect();
+    let attached_work = async {
+        leader
+            .wait("/regency/status", LOOK_AGAIN, |status| {
+                status["agents_attached"] == n_agents
+            })
+            .await?;
+        work(&leader).await
+    };
     tokio::select! {
-        measured = measure(&leader, flags) => measured,
+        result = attached_work => result,
         Some(ended) = agents.join_next() => ended?.context("an agent was lost; the figures are of no use"),
     }
 }
 
 async fn measure(leader: &Leader, flags: &Flags) -> anyhow::Result<()> {
-    leader
-        .wait("/regency/status", LOOK_AGAIN, |status| {
-            status["agents_attached"] == flags.agents
-        })
-        .await?;
     leader.create(0..1, flags.instances).await?;
     println!("with one app:");
     let few = leader.sample(flags.period).await?;
     let begun = Instant::now();
-    for first in (1..flags.apps).step_by(APPS_AT_ONCE as usize) {
-        leader
-            .create(first..flags.apps.min(first + APPS_AT_ONCE), flags.instances)
-            .await?;
-    }
+    leader.create(1..flags.apps, flags.instances).await?;
     let took = begun.elapsed();
     let apps = leader.get("/v2/apps").await?;
     let apps = apps["apps"].as_array().context("/v2/apps has no list")?;
@@ -157,7 +166,15 @@ impl Leader {
         Ok(took)
     }
 
-    async fn create(&self, numbers: std::ops::Range<u32>, instances: u32) -> anyhow::Result<()> {
+    pub(crate) async fn create(&self, numbers: Range<u32>, instances: u32) -> anyhow::Result<()> {
+        for first in numbers.clone().step_by(APPS_AT_ONCE as usize) {
+            self.create_at_once(first..numbers.end.min(first + APPS_AT_ONCE), instances)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn create_at_once(&self, numbers: Range<u32>, instances: u32) -> anyhow::Result<()> {
         for n in numbers {
             // Without a check, each deployment would wait five seconds.
             let app = json!({

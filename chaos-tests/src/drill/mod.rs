@@ -160,6 +160,7 @@ impl Drill {
             "--allow-empty=No peers",
             "--allow-empty=Scaled to 0",
             "--allow-empty=Never",
+            "--allow-empty=No app was out of memory",
             "--allow-empty=No task was running at a scrape",
         ];
         self.draw(flags.map(OsStr::new)).await

@@ -31,7 +31,7 @@ impl<'a> RoutePolicy<'a> {
         let path = path.strip_suffix(".json").unwrap_or(path);
         match path {
             "/health" | "/version" => Self::Endpoint(Realm::Open),
-            "/metrics" => Self::Endpoint(Realm::Metrics),
+            "/metrics" | "/metrics/discovery" => Self::Endpoint(Realm::Metrics),
             "/state" | "/flags" | "/system/stats" | "/files/browse" | "/files/read"
             | "/files/download" | "/regency/security" | "/regency/audit" | "/metrics/workloads" => {
                 Self::Endpoint(Realm::ReadOnly)

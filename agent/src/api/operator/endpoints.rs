@@ -71,6 +71,21 @@ pub(super) async fn metrics(State(operator): State<Arc<OperatorContext>>) -> imp
     ([(header::CONTENT_TYPE, PROMETHEUS)], text)
 }
 
+/// Passes on the metrics of this machine's discovery, whose own port is on loopback and has no authentication.
+pub(super) async fn discovery_metrics(
+    State(operator): State<Arc<OperatorContext>>,
+) -> Result<impl IntoResponse, HttpError> {
+    let text = operator
+        .context
+        .discovery
+        .metrics()
+        .await
+        .map_err(|reason| {
+            HttpError::unavailable(format!("`regency discovery` beside the agent: {reason}\n"))
+        })?;
+    Ok(([(header::CONTENT_TYPE, PROMETHEUS)], text))
+}
+
 /// Returns the use of resources by the apps and jobs that the caller may see.
 pub(super) async fn workload_metrics(
     caller: Caller,

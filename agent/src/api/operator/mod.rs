@@ -54,7 +54,7 @@ const COMPRESSED_BYTES_MIN: u16 = 1024;
 
 /// All routes.
 pub(crate) fn routes(operator: Arc<OperatorContext>) -> Router {
-    let endpoints: [(&str, MethodRouter<Arc<OperatorContext>>); 19] = [
+    let endpoints: [(&str, MethodRouter<Arc<OperatorContext>>); 20] = [
         (regency_api::routes::USAGE, any(machine_usage::measure)),
         ("/health", any(endpoints::health)),
         ("/version", any(endpoints::version)),
@@ -71,6 +71,7 @@ pub(crate) fn routes(operator: Arc<OperatorContext>) -> Router {
         ("/files/download", any(files::download::serve)),
         ("/files/debug", any(files::http::debug)),
         ("/metrics", any(endpoints::metrics)),
+        ("/metrics/discovery", any(endpoints::discovery_metrics)),
         ("/metrics/workloads", any(endpoints::workload_metrics)),
         ("/regency/security", any(endpoints::security)),
         ("/regency/audit", any(endpoints::audit)),

@@ -64,6 +64,22 @@ impl DiscoveryClient {
         Ok(response)
     }
 
+    /// The metrics of the discovery; none on a machine that runs no discovery.
+    pub(crate) async fn metrics(&self) -> Result<String, String> {
+        let request = Request {
+            wants_metrics: true,
+            ..Request::default()
+        };
+        match self.query(&request).await {
+            Ok(response) => response.metrics.ok_or_else(|| {
+                "it gives no metrics; if its release is older than the agent's, restart it"
+                    .to_owned()
+            }),
+            Err(LinkError::Absent) => Ok(String::new()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
     /// Waits until the discovery listens on the ports of `upstreams`, at `gateway` or else on loopback. Before that,
     /// any process could listen there and receive the task's passwords.
     pub(crate) async fn confirm_ports(
@@ -76,8 +92,12 @@ impl DiscoveryClient {
         }
         self.is_known_unneeded.store(false, Ordering::SeqCst);
         let ports = upstreams.values().map(|upstream| upstream.port).collect();
-        self.repeat_until_accepted(&Request { ports, gateway }, self.timeout)
-            .await
+        let request = Request {
+            ports,
+            gateway,
+            ..Request::default()
+        };
+        self.repeat_until_accepted(&request, self.timeout).await
     }
 
     /// Asks the discovery to listen at a gateway. Fails immediately if none is running: the `watcher` module sends the

@@ -156,6 +156,7 @@ impl Supervisor {
             unbound_ports: unbound.take(UNBOUND_PORTS_MAX + 1).collect(),
             problems: self.problems.borrow().clone(),
             has_vips: self.vips.is_enabled(),
+            metrics: request.wants_metrics.then(render_metrics).flatten(),
         }
     }
 
@@ -192,4 +193,10 @@ impl Supervisor {
         }
         Ok(())
     }
+}
+
+fn render_metrics() -> Option<String> {
+    let recorder = regency_telemetry::install_metrics()
+        .inspect_err(|error| tracing::warn!(%error, "cannot give an agent the metrics"));
+    Some(recorder.ok()?.render())
 }

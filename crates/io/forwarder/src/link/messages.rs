@@ -23,6 +23,8 @@ pub struct Request {
     pub ports: BTreeSet<u16>,
     /// Their address, if not loopback. All stable ports listen there from now on.
     pub gateway: Option<Gateway>,
+    /// Whether the response is to have the metrics.
+    pub wants_metrics: bool,
 }
 
 /// The answer to a [`Request`], with the status of the discovery.
@@ -43,6 +45,8 @@ pub struct Response {
     pub problems: Vec<String>,
     /// Whether it has a range of virtual IPs (VIPs). Then even a container that requests no ports needs its gateway.
     pub has_vips: bool,
+    /// If they were asked for, its metrics in Prometheus' text format; `None` before 0.5.0.
+    pub metrics: Option<String>,
 }
 
 /// This machine's address on a bridge of containers, with their subnet: `172.17.0.1/16`.

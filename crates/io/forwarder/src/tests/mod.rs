@@ -60,7 +60,7 @@ impl Fixture {
     fn request(&self) -> Request {
         Request {
             ports: self.ports.map(|it| it.port()).into(),
-            gateway: None,
+            ..Request::default()
         }
     }
 
