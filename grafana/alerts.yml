@@ -9,7 +9,7 @@
 # themselves, so it also works without Alertmanager.
 #
 # Tickets about apps, jobs, agents and links have the label `subject`, and those about apps and jobs the `role` of their
-# owner. The leader names at most 20 subjects of a kind, and then `others`.
+# owner. `others` means that a kind has more than 20 subjects; only apps and jobs are also named beyond those.
 #
 # `runbook_url` begins with the external label `runbooks` of Prometheus, see prometheus.yml.example.
 groups:
@@ -187,14 +187,16 @@ groups:
       # a change of leader nor an outage ends an alert or makes it wait again.
       - record: regency:problem:present
         expr: >-
-          max by (cluster, problem, subject, role) (regency_master_problem_role)
+          max by (cluster, problem, subject, role) (regency_master_problem_role or regency_workload_problem)
           or on(cluster, problem, subject) max by (cluster, problem, subject) (regency_master_problem)
           or on(cluster, problem, subject) (
-            (max by (cluster, problem, subject, role) (last_over_time(regency_master_problem_role[1m]))
+            (max by (cluster, problem, subject, role)
+                (last_over_time(regency_master_problem_role[1m]) or last_over_time(regency_workload_problem[1m]))
               or on(cluster, problem, subject)
                 max by (cluster, problem, subject) (last_over_time(regency_master_problem[1m]))
               or on(cluster, problem, subject) (regency:problem:present and on(cluster) up{job="regency-master"}))
-            unless on(cluster) (regency_raft_is_leader == 1 and min_over_time(regency_raft_is_leader[1m]) == 1))
+            unless on(cluster) (regency_raft_is_leader == 1 and min_over_time(regency_raft_is_leader[1m]) == 1
+              and regency_raft_is_leader offset 55s == 1))
 
       # Prometheus keeps the last list of targets that it had from a dead master, which names that master
       # (https://prometheus.io/docs/prometheus/latest/http_sd/). A target that is down while all members are healthy and
@@ -862,8 +864,12 @@ groups:
             Changes of apps are refused at 94 %. Delete apps that are not needed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/documents-fill-up.md'
 
+      # Something worse does not end it.
       - alert: RegencyServiceDegraded
-        expr: max by (cluster, subject, role) (regency:problem:present{problem="service-degraded"})
+        expr: >-
+          max by (cluster, subject, role) (regency:problem:present{problem="service-degraded"})
+          or (max by (cluster, subject, role) (regency:problem:present{problem=~"service-down|service-failing"})
+            and on(cluster, subject) ALERTS{alertname="RegencyServiceDegraded", alertstate="firing"})
         for: 30m
         labels: { severity: warning }
         annotations:

@@ -36,7 +36,27 @@ tests:
         exp_samples:
           - { labels: '{alertname="RegencyNoMasterAnswers"}', value: 1 }
           - { labels: '{alertname="RegencyJobFailed", role="db"}', value: 1 }
+      # The first answer of the leader is no evidence yet.
+      - expr: count by (role) (ALERTS{alertname="RegencyJobFailed", alertstate="firing"})
+        eval_time: 13m30s
+        exp_samples: [{ labels: '{role="db"}', value: 1 }]
       - { expr: *firing, eval_time: 16m }
+
+  - name: neither the failures of 20 other jobs nor something worse ends a ticket
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x40 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x40 }
+      - { series: 'regency_master_problem_role{problem="job-failed", subject="z", role="db"}', values: 1x20 stale }
+      - { series: 'regency_workload_problem{problem="job-failed", subject="z", role="db"}', values: 1x40 }
+      - { series: 'regency_workload_problem{problem="service-degraded", subject="/a", role="shop"}', values: 1x32 stale }
+      - { series: 'regency_workload_problem{problem="service-down", subject="/a", role="shop"}', values: _x33 1x7 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 38m
+        exp_samples:
+          - { labels: '{alertname="RegencyJobFailed", role="db"}', value: 1 }
+          - { labels: '{alertname="RegencyServiceDegraded", role="shop"}', value: 1 }
 
   - name: an app that keeps failing and is down keeps both tickets, also while it serves for a moment
     interval: 15s

@@ -16,7 +16,7 @@ from harness.workspace import running, workspace
 
 N_LINES = 300
 ODD_LINE = 'a "quoted" \\ line, {"app": "/other"} \u00fc'
-WRITE_LINES = f'seq {N_LINES}; printf "%s\\n" "$ODD" >&2'
+WRITE_LINES = f'seq {N_LINES}; printf "%s\\n" "$ODD" >&2; printf "latin \\344 x\\n" >&2'
 
 
 def receive(server: socket.socket, records: list[Json]) -> None:
@@ -57,7 +57,7 @@ def main(program: str, rsyslogd: str) -> None:
         master.request("PUT", "/regency/jobs", {"id": "db.backup", "run": task | {"cmd": WRITE_LINES}})
         master.request("POST", "/v1/jobs/db.backup/runs", {})
 
-        lines = [*(("stdout", str(n + 1)) for n in range(N_LINES)), ("stderr", ODD_LINE)]
+        lines = [*(("stdout", str(n + 1)) for n in range(N_LINES)), ("stderr", ODD_LINE), ("stderr", "latin ? x")]
         tasks = [("/shop/web.old", ""), ("/shop/web", ""), ("/shop/web", ""), ("", "db.backup")]
         expected = Counter((*labels, *line) for labels in tasks for line in lines)
 

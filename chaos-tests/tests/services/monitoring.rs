@@ -78,6 +78,8 @@ async fn each_app_and_job_has_its_series_and_each_failure_its_line() {
         .await;
     let owner = r#"regency_master_problem_role{problem="job-failed",subject="dump",role="db"} 1"#;
     master.until_contains("/metrics", owner).await;
+    let owner = owner.replace("master_problem_role", "workload_problem");
+    master.until_contains(WORKLOADS, &owner).await;
     for parts in [
         ["instance_ended", "/web", "status 42"],
         ["attempt_failed", "dump", "status 3"],

@@ -18,9 +18,13 @@ regency_telemetry::catalogue! {
     PROBLEM_ROLE = "regency_master_problem_role", Gauge, Leader, ["problem"], ["subject"], ["role"];
 }
 
-/// The series of these problems, in Prometheus' text format.
-pub(crate) fn text(problems: &[Problem], apps: &Catalog, jobs: &regency_jobs::Catalog) -> String {
-    let role_of = |problem: &Problem| match problem.area {
+/// The role of the app or job that a problem is about.
+pub(super) fn role_of<'a>(
+    problem: &Problem,
+    apps: &'a Catalog,
+    jobs: &'a regency_jobs::Catalog,
+) -> Option<&'a str> {
+    match problem.area {
         ProblemArea::Jobs => jobs.role_of(&JobId::new(&problem.subject).ok()?),
         ProblemArea::Services => {
             let deployment = apps.deployment(&problem.subject, &Unrestricted).ok();
@@ -29,17 +33,24 @@ pub(crate) fn text(problems: &[Problem], apps: &Catalog, jobs: &regency_jobs::Ca
                 Some(change) => change.app.clone(),
                 None => PathId::new(&problem.subject).ok()?,
             };
-            let (_, definition) = apps.app(&app, &Unrestricted).ok()?;
-            Some(definition.app.role.as_str())
+            let service = apps.service(&app)?;
+            match service.definition() {
+                Some(definition) => Some(&definition.app.role),
+                None => Some(&service.all_instances().next()?.task.role),
+            }
         }
         _ => None,
-    };
+    }
+}
+
+/// The series of these problems, in Prometheus' text format.
+pub(crate) fn text(problems: &[Problem], apps: &Catalog, jobs: &regency_jobs::Catalog) -> String {
     let series: BTreeMap<_, _> = problems
         .iter()
         .map(|it| {
             (
                 [&*it.runbook, &*it.subject],
-                role_of(it).filter(|_| it.subject != "others"),
+                role_of(it, apps, jobs).filter(|_| it.subject != "others"),
             )
         })
         .collect();

@@ -1,13 +1,16 @@
 //! The leader's series of each app and job, at `/metrics/workloads`. None names a task or a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use regency_api::problems::Problem;
 use regency_jobs::view::RUN_OUTCOMES;
 use regency_services::outcomes::{EndCause, RolloutOutcome};
 use regency_services::{Rights, Unrestricted};
 use regency_telemetry::Gauges;
 use regency_telemetry::workloads::{Workload, WorkloadKind, WorkloadRow, WorkloadTable};
+
+use super::problems::role_of;
 
 const APP: &str = "app";
 /// Prometheus has its own label `job`.
@@ -33,6 +36,8 @@ regency_telemetry::catalogue! {
     LAST_SUCCESS = "regency_job_last_success_timestamp_seconds", Gauge, Leader, [JOB], [ROLE];
     /// The time that this run took from its first launch; 0 if it is not kept.
     LAST_DURATION = "regency_job_last_success_duration_seconds", Gauge, Leader, [JOB], [ROLE];
+    /// 1 for each problem of an app or job that has series here, also beyond the 20 of `regency_master_problem_role`.
+    PROBLEM = "regency_workload_problem", Gauge, Leader, ["problem"], ["subject"], [ROLE];
     /// Apps and jobs beyond `--workload-series-max`, which are summed as `other`.
     UNNAMED = "regency_master_workloads_unnamed", Gauge, Leader;
 }
@@ -80,10 +85,17 @@ impl WorkloadCounters {
         &self,
         apps: &regency_services::Catalog,
         jobs: &regency_jobs::Catalog,
+        problems: &[Problem],
         rights: &dyn Rights,
     ) -> String {
         let present = measure(apps, jobs, rights);
         let rows = self.table().rows(present);
+        let named = rows.iter().filter(|it| it.n_unnamed == 0);
+        let names = BTreeSet::from_iter(named.map(|it| it.workload.name.as_str()));
+        let owned = problems.iter().filter(|it| names.contains(&*it.subject));
+        let problems: BTreeSet<_> = owned
+            .filter_map(|it| Some([&*it.runbook, &*it.subject, role_of(it, apps, jobs)?]))
+            .collect();
         let (apps, jobs): (Vec<_>, Vec<_>) = rows
             .iter()
             .partition(|it| it.workload.kind == WorkloadKind::App);
@@ -108,6 +120,7 @@ impl WorkloadCounters {
             let named = jobs.iter().filter(|it| it.n_unnamed == 0);
             text.write(name, named.map(|it| (it.labels(), it.gauges[position])));
         }
+        text.write(PROBLEM, problems.into_iter().map(|it| (it, 1.0)));
         let n_unnamed: usize = rows.iter().map(|it| it.n_unnamed).sum();
         text.write(UNNAMED, [([], n_unnamed as f64)]);
         text.into_text()

@@ -49,7 +49,7 @@ use regency_types::{AgentId, ClusterTime};
 
 use self::jobs::JobObservations;
 use self::masters::MasterObservations;
-pub(crate) use self::observe::current;
+pub(crate) use self::observe::{current, unabridged};
 pub(crate) use self::process_report::report_process;
 pub(crate) use self::replication::{replication_problems, topology, zone};
 use crate::leader::{NOTICE_KINDS, Notices};
@@ -121,7 +121,7 @@ struct Observations<'a> {
 }
 
 /// All problems, the most severe first.
-fn list(observations: &Observations<'_>) -> Vec<Problem> {
+fn all(observations: &Observations<'_>) -> Vec<Problem> {
     let mut problems = masters::problems(&observations.masters, observations.state);
     problems.extend(agents::problems(observations));
     problems.extend(workloads::service_problems(observations));
@@ -140,7 +140,7 @@ fn list(observations: &Observations<'_>) -> Vec<Problem> {
     problems.extend(recovered_frameworks::problems(observations));
     problems
         .sort_by(|a, b| (a.severity, a.area, &a.runbook).cmp(&(b.severity, b.area, &b.runbook)));
-    limit_subjects(&problems)
+    problems
 }
 
 /// Keeps the first `SUBJECTS_MAX` problems of each kind in a sorted list, and replaces the rest by one that counts them.

@@ -15,15 +15,25 @@ use super::clusters::SilentPeer;
 use super::jobs::JobObservations;
 use super::masters::MasterObservations;
 use super::stores::{StoreObservation, USED_RATIO_MAX};
-use super::{Observations, list, replication_problems, topology};
+use super::{Observations, all, limit_subjects, replication_problems, topology};
 use crate::context::MasterContext;
 use crate::jobs::Jobs;
 use crate::leader::Leader;
 use crate::open_files::FileBudget;
 use crate::secrets;
 
-/// The current problems that a reader with these rights may see.
+/// The current problems that a reader with these rights may see, with a limited number of each kind.
 pub(crate) fn current(
+    cx: &MasterContext,
+    leader: &Leader,
+    rights: &dyn Rights,
+    sees_frameworks: bool,
+) -> Vec<Problem> {
+    limit_subjects(&unabridged(cx, leader, rights, sees_frameworks))
+}
+
+/// The same without that limit.
+pub(crate) fn unabridged(
     cx: &MasterContext,
     leader: &Leader,
     rights: &dyn Rights,
@@ -46,7 +56,7 @@ pub(crate) fn current(
     let reachable_master = *leader.reachable_master.borrow();
     let catalog = &cx.services.catalog(consensus);
     let topology = topology(consensus, &members, &health);
-    list(&Observations {
+    all(&Observations {
         state: &applied.state,
         stats: &stats,
         now: consensus.cluster_time().unwrap_or(applied.state.now()),

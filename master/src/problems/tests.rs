@@ -18,7 +18,7 @@ fn problems_with(masters: MasterObservations) -> Vec<Problem> {
 }
 
 fn problems_of(state: &regency_state::State, masters: MasterObservations) -> Vec<Problem> {
-    list(&Observations {
+    limit_subjects(&all(&Observations {
         state,
         stats: &ClusterStats::from_state(state),
         now: state.now(),
@@ -41,7 +41,7 @@ fn problems_of(state: &regency_state::State, masters: MasterObservations) -> Vec
         stream_buffer_used_ratio: 0.0,
         rights: &Unrestricted,
         sees_frameworks: true,
-    })
+    }))
 }
 
 #[test]

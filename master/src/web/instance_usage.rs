@@ -76,7 +76,6 @@ impl UsageSampler {
                 .is_err_and(|it| it.code == StatusCode::FORBIDDEN);
             self.latest = Arc::new(match result {
                 Ok(usage) => usage.into(),
-                Err(_) if self.was_denied => InstanceUsage::default(),
                 Err(failure) => InstanceUsage {
                     errors: vec![failure.message],
                     ..InstanceUsage::default()

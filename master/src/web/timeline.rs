@@ -52,6 +52,7 @@ fn version_row(record: &AppVersion) -> Option<Row> {
     let event = match (&record.rollback_reason, record.number) {
         (Some(_), _) => "rollback",
         (None, 1) => "creation",
+        (None, _) if fields == ["instances"] => "scaling",
         (None, _) => "rollout",
     };
     let detail = record

@@ -17,7 +17,7 @@ const ATTEMPTS_MAX: usize = 5;
 const LOOP_ATTEMPTS: usize = 3;
 const LOOP_WINDOW_MS: u64 = 10 * 60 * 1000;
 /// An instance that has run for this long shows that the app has recovered.
-const RECOVERY_MS: u64 = 5 * 60 * 1000;
+pub(crate) const RECOVERY_MS: u64 = 5 * 60 * 1000;
 
 /// The instances of an app that ended without being killed on request.
 #[derive(Debug, Clone, Default)]
@@ -52,14 +52,14 @@ impl Failures {
 
     /// Notes any end of an instance, after [`Self::add`].
     fn note_lifetime(&mut self, instance: &Instance) {
-        if self.config == instance.labels.config && !is_short_lived(instance) {
+        if self.config == instance.labels.config && lifetime_ms(instance) >= RECOVERY_MS {
             self.last_lasting_launch = self.last_lasting_launch.max(Some(instance.launched_at()));
         }
     }
 }
 
-fn is_short_lived(ended: &Instance) -> bool {
-    ended.ended_at().0.saturating_sub(ended.launched_at().0) < RECOVERY_MS
+pub(crate) fn lifetime_ms(ended: &Instance) -> u64 {
+    ended.ended_at().0.saturating_sub(ended.launched_at().0)
 }
 
 impl Service {
@@ -83,15 +83,11 @@ impl Service {
         self.fallback_failures.note_lifetime(ended);
     }
 
-    /// Whether the configuration of a version has failed again and again, and has not shown since that it can run.
-    pub(crate) fn is_in_crash_loop(&self, version: &Definition, now: WallTime) -> bool {
+    /// The failures of a version's configuration, if it has failed again and again and has not shown since that it can run.
+    pub(crate) fn crash_loop(&self, version: &Definition, now: WallTime) -> Option<&Failures> {
         let mut all = [&self.failures, &self.fallback_failures].into_iter();
-        let Some(failures) = all.find(|it| it.config == version.config) else {
-            return false;
-        };
-        let Some(first) = failures.attempts.get(LOOP_ATTEMPTS - 1) else {
-            return false;
-        };
+        let failures = all.find(|it| it.config == version.config)?;
+        let first = failures.attempts.get(LOOP_ATTEMPTS - 1)?;
         let start = first.ended_at();
         let end = failures.attempts[0].ended_at();
         let is_long_ago = |time: WallTime| now.0.abs_diff(time.0) >= RECOVERY_MS;
@@ -108,6 +104,6 @@ impl Service {
         let has_lasted_since = |time| last_launch >= Some(time);
         let is_loop = end.0.saturating_sub(start.0) < LOOP_WINDOW_MS || !has_lasted_since(start);
         let has_recovered = has_lasted_since(end) || n_lasting >= version.app.instances;
-        is_loop && !(is_long_ago(end) && has_recovered)
+        (is_loop && !(is_long_ago(end) && has_recovered)).then_some(failures)
     }
 }

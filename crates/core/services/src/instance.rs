@@ -232,6 +232,9 @@ impl Instance {
                     self.message
                 )
             }
+            (TaskState::GoneByOperator, _) if self.message.is_empty() => {
+                "its agent was marked gone".to_owned()
+            }
             _ => self.message.clone(),
         }
     }

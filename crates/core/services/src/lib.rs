@@ -52,6 +52,7 @@ mod failures;
 mod history;
 mod id;
 mod instance;
+mod open_faults;
 mod orphan;
 pub mod outcomes;
 pub mod problems;

@@ -7,6 +7,7 @@ use regency_state::differences;
 use regency_types::TaskState;
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::task_status::Reason;
+use regency_workload::framework;
 
 use crate::{Action, Catalog, Deployment, Instance, PathId};
 
@@ -94,7 +95,13 @@ impl Catalog {
     /// The instances whose tasks have completed since an earlier catalog, as far as the state still has them.
     #[must_use]
     pub fn instances_ended_since(&self, before: &Self) -> Vec<Arc<Instance>> {
-        self.completed_since(&before.state, &self.state)
+        let completed = framework::SERVICES.completed_since(&before.state, &self.state);
+        let ended = completed.filter_map(|task| {
+            // An agent that is gone has taken its host name with it.
+            let has_host = self.hosts.get(&task.agent).is_some();
+            if has_host { self } else { before }.instance_from_task(task)
+        });
+        ended.collect()
     }
 
     /// The rollouts that have ended since an earlier catalog.

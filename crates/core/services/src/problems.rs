@@ -18,7 +18,7 @@ use regency_types::{ClusterTime, DurationMs};
 
 use self::availability::{
     degraded_message, deployment_shortage_message, down_message, failing_fallback_message,
-    failing_message, gated_message, is_starting,
+    failing_message, gated_message, inherited_failure_message, is_starting,
 };
 pub(crate) use self::leftovers::orphan_message;
 use self::leftovers::{lost_volume_message, undestroyed_message};
@@ -75,9 +75,12 @@ fn add_app_problems(
     if let Some(message) = lost_volume_message(service) {
         add("volume-lost", message);
     }
-    if service.status(catalog.state.wall()) == Status::Failing {
+    let wall = catalog.state.wall();
+    if service.status(wall) == Status::Failing {
         add("service-failing", failing_message(service));
-    } else if let Some(message) = failing_fallback_message(service, catalog.state.wall()) {
+    } else if let Some(message) =
+        failing_fallback_message(service, wall).or_else(|| inherited_failure_message(service, wall))
+    {
         add("service-failing", message);
     }
     let is_down = definition.app.instances > 0 && service.counts().serving == 0;

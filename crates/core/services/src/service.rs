@@ -19,6 +19,7 @@ pub use self::definition::Definition;
 pub use self::status::Status;
 use crate::failure_history::{FailureHistory, FailureRecord};
 use crate::instance::instance_id_of_task;
+use crate::open_faults::OpenFaults;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::rollout::Rollout;
@@ -66,6 +67,7 @@ pub struct Service {
     pub(crate) failures: Failures,
     /// Those of the fallback, unless `failures` still has them.
     pub(crate) fallback_failures: Failures,
+    pub(crate) open_faults: OpenFaults,
     /// The last failures among the tasks that the state had since this master started.
     pub(crate) seen_failures: Vec<Arc<FailureRecord>>,
     pub(crate) failure_history: Option<Arc<FailureHistory>>,
@@ -104,6 +106,7 @@ impl Service {
             last_adopted: None,
             failures: Failures::default(),
             fallback_failures: Failures::default(),
+            open_faults: OpenFaults::default(),
             seen_failures: Vec::new(),
             failure_history: None,
             history: OrdMap::new(),

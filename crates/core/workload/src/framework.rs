@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_state::State;
-use regency_state::model::Framework;
+use regency_state::model::{Framework, Task};
 use regency_types::FrameworkId;
 use regency_wire::v1::FrameworkInfo;
 use regency_wire::v1::framework_info::Capability;
@@ -57,6 +57,25 @@ impl BuiltinFramework {
         state
             .frameworks()
             .rfind(|framework| self.has_id(framework.id.as_str()))
+    }
+
+    /// Its tasks that completed between two states, as far as the later one has them, the oldest first.
+    pub fn completed_since<'a>(
+        &self,
+        before: &State,
+        after: &'a State,
+    ) -> std::vec::IntoIter<&'a Arc<Task>> {
+        let mut completed = Vec::new();
+        if let Some(framework) = self.current(after) {
+            // Completed tasks are appended, so the new ones follow the last that `before` had. A generation identifies
+            // one launch, even if its task id is used again.
+            let earlier = before.framework(&framework.id);
+            let last = earlier.and_then(|it| it.completed_tasks.back());
+            let is_new = |task: &&Arc<Task>| last.is_none_or(|it| it.generation != task.generation);
+            completed.extend(framework.completed_tasks.iter().rev().take_while(is_new));
+        }
+        completed.reverse();
+        completed.into_iter()
     }
 
     /// The id to subscribe with: the current id, or after a teardown the id with the next sequence number.

@@ -159,12 +159,15 @@ fn problem_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
 
 /// The body of `/metrics/workloads`, which is empty on a follower. The ACLs always apply.
 pub(super) fn render_workloads(cx: &MasterContext, caller: &Caller) -> String {
-    if cx.leader_for_reads().is_none() {
+    let Some(leader) = cx.leader_for_reads() else {
         return String::new();
-    }
+    };
+    let rights = WorkloadRights(caller.clone());
+    let sees_frameworks = false;
     cx.services.workload_counters.text(
         &cx.services.catalog(&cx.consensus),
         &cx.jobs.catalog(),
-        &WorkloadRights(caller.clone()),
+        &problems::unabridged(cx, &leader, &rights, sees_frameworks),
+        &rights,
     )
 }

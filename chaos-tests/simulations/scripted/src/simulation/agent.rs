@@ -226,13 +226,16 @@ impl World {
             .masters
             .state
             .scheduled_machine_of(&self.machines[at].checkpoint.spec);
-        if scheduled.is_some_and(|(_, it)| it.down) && !self.is_restored() {
+        let cause = match scheduled.is_some_and(|(_, it)| it.down) {
+            true => SignalCause::Maintenance,
+            false => SignalCause::AgentShutdown,
+        };
+        self.signal(at, cause, |_| true);
+        if matches!(cause, SignalCause::Maintenance) && !self.is_restored() {
             // Its processes get their grace.
-            self.signal(at, SignalCause::Maintenance, |_| true);
             self.machines[at].is_on = false;
             return;
         }
-        self.signal(at, SignalCause::AgentShutdown, |_| true);
         self.machines[at].power_off(self.wall);
     }
 

@@ -245,17 +245,6 @@ mod campaigns {
     }
 
     #[test]
-    fn a_crash_loop_is_listed_after_a_wait_for_room_and_behind_a_gate() {
-        assert_seeds_hold(Profile::Lasting, &[1_482]);
-        assert_seeds_hold(Profile::Together, &[1_408]);
-    }
-
-    #[test]
-    fn scaling_in_hides_no_overdue_maintenance() {
-        assert_seeds_hold(Profile::Mixed, &[3_891]);
-    }
-
-    #[test]
     #[ignore = "a campaign of .ci/run"]
     fn migrations_canaries_and_apps_on_every_agent_keep_all_rules() {
         assert_holds(Profile::Applications, 150);
@@ -403,6 +392,22 @@ mod tests {
         for seed in seeds {
             assert_eq!(Campaign::run(profile, *seed..seed + 1).failures(0), [""; 0]);
         }
+    }
+
+    #[test]
+    fn a_crash_loop_is_listed_after_a_wait_for_room_and_behind_a_gate() {
+        assert_seeds_hold(Profile::Lasting, &[1_482]);
+        assert_seeds_hold(Profile::Together, &[1_408]);
+    }
+
+    #[test]
+    fn maintenance_that_is_ordered_after_a_restore_is_maintenance() {
+        assert_seeds_hold(Profile::Discovery, &[210_712]);
+    }
+
+    #[test]
+    fn scaling_in_hides_no_overdue_maintenance() {
+        assert_seeds_hold(Profile::Mixed, &[3_891]);
     }
 
     #[test]

@@ -1,11 +1,15 @@
 //! The ends of runs and attempts between two catalogs, and the last success of a job, for metrics and the log.
 
+use prost::Message as _;
 use regency_api::jobs::RunState;
 use regency_state::differences;
-use regency_types::{DurationMs, WallTime};
+use regency_state::model::Task;
+use regency_types::{AgentId, DurationMs, TaskState, WallTime};
+use regency_wire::v1::TaskStatus;
+use regency_workload::framework;
 
 use super::run::end_reason;
-use crate::run::{Outcome, Run};
+use crate::run::{Outcome, PendingRetry, Run};
 use crate::{Catalog, Definition, JobId, RunKey};
 
 /// The outcomes of runs, as `RunState` names them.
@@ -40,7 +44,7 @@ pub enum RunEventKind<'a> {
         index: u32,
         /// Its number among the attempts of that index.
         attempt: u32,
-        /// Its agent.
+        /// The host name of its agent, or the id of one in another cluster.
         host: Option<&'a str>,
     },
 }
@@ -63,10 +67,14 @@ impl Definition {
 }
 
 impl Catalog {
-    /// The role of a job that is defined.
+    /// The role of a job that is defined, or else that of its orphans.
     #[must_use]
     pub fn role_of(&self, job: &JobId) -> Option<&str> {
-        self.definition(job).map(|it| it.role())
+        self.definition(job).map(|it| it.role()).or_else(|| {
+            let (job, id) = self.orphans.iter().find(|it| it.0 == *job)?.clone();
+            let task = self.tasks.get(&RunKey { job, id })?.values().next()?;
+            Some(task.role.as_str())
+        })
     }
 
     /// `None` if no run of it has succeeded.
@@ -86,16 +94,71 @@ impl Catalog {
     #[must_use]
     pub fn run_events_since<'a>(&'a self, before: &'a Self) -> Vec<RunEvent<'a>> {
         let mut events = Vec::new();
+        let host = |agent: &AgentId| {
+            let host = self.hosts.get(agent).or_else(|| before.hosts.get(agent));
+            host.map(|it| it.name.as_str())
+        };
+        for task in framework::JOBS.completed_since(&before.state, &self.state) {
+            events.extend(self.unlisted_failure(before, task, host(&task.agent)));
+        }
         for change in differences(&before.runs, &self.runs) {
             if let Some(run) = change.after {
-                add_events(change.before.map(AsRef::as_ref), run, &mut events);
+                add_events(change.before.map(AsRef::as_ref), run, host, &mut events);
             }
         }
         events
     }
+
+    /// The failure of a completed task for which the short history of its run had no room.
+    fn unlisted_failure<'a>(
+        &'a self,
+        before: &Self,
+        task: &Task,
+        host: Option<&'a str>,
+    ) -> Option<RunEvent<'a>> {
+        let (key, index, launch) = RunKey::from_task_id(task.key.task.as_str())?;
+        let run = self.runs.get(&key)?;
+        let earlier = before.runs.get(&key);
+        let attempt = earlier.and_then(|old| {
+            let retries = old.retrying.iter().map(PendingRetry::attempt);
+            old.active
+                .iter()
+                .copied()
+                .chain(retries)
+                .find(|it| it.index == index)
+        });
+        let has_failed = match task.state {
+            TaskState::Finished | TaskState::Dropped => false,
+            _ if task.kill.is_some() => attempt.is_some_and(|it| it.timed_out),
+            state => state != TaskState::Killed,
+        };
+        let is_listed = [Some(run), earlier].into_iter().flatten().any(|run| {
+            let mut listed = run.recent_attempts.iter().chain(&run.first_failure);
+            listed.any(|it| it.launch == launch)
+        });
+        let is_unjudged = run.active.iter().any(|it| it.launch == launch);
+        (has_failed && !is_listed && !is_unjudged).then(|| RunEvent {
+            run: &run.key,
+            version: run.version,
+            message: TaskStatus::decode(task.status.clone()).map_or_else(
+                |error| error.to_string(),
+                |it| it.message.unwrap_or_default(),
+            ),
+            kind: RunEventKind::AttemptFailed {
+                index,
+                attempt: attempt.unwrap_or_default().number(),
+                host,
+            },
+        })
+    }
 }
 
-fn add_events<'a>(before: Option<&Run>, run: &'a Run, events: &mut Vec<RunEvent<'a>>) {
+fn add_events<'a>(
+    before: Option<&Run>,
+    run: &'a Run,
+    host: impl Fn(&AgentId) -> Option<&'a str>,
+    events: &mut Vec<RunEvent<'a>>,
+) {
     let mut add = |message, kind| {
         events.push(RunEvent {
             run: &run.key,
@@ -112,7 +175,10 @@ fn add_events<'a>(before: Option<&Run>, run: &'a Run, events: &mut Vec<RunEvent<
             let kind = RunEventKind::AttemptFailed {
                 index: ended.index,
                 attempt: ended.attempt,
-                host: ended.agent.as_deref(),
+                host: ended
+                    .agent
+                    .as_deref()
+                    .map(|id| AgentId::new(id).ok().and_then(|it| host(&it)).unwrap_or(id)),
             };
             add(ended.message.clone(), kind);
         }

@@ -120,3 +120,39 @@ fn a_drain_fails_a_job_that_allows_no_second_start() {
         }
     }
 }
+
+#[test]
+fn each_failure_of_a_wide_array_is_reported_once_with_its_host() {
+    let run = json!({"count": 7, "retries": {"count": 1, "delaySeconds": 600}});
+    let mut jobs = Jobs::new(&[job("sweep", run)]);
+    jobs.submit("sweep");
+    jobs.settle();
+    let hostname = &jobs
+        .cluster
+        .state
+        .agents()
+        .next()
+        .unwrap()
+        .spec
+        .hostname
+        .clone();
+    let before = jobs.catalog.clone();
+    [1, 1, 1, 0, 1, 1, 1]
+        .into_iter()
+        .for_each(|it| jobs.exit(it));
+    let mut failed = Vec::new();
+    for event in jobs.catalog.run_events_since(&before) {
+        let regency_jobs::view::RunEventKind::AttemptFailed {
+            index,
+            attempt: 1,
+            host,
+        } = event.kind
+        else {
+            panic!("{event:?}");
+        };
+        assert_eq!(host, Some(hostname.as_str()));
+        failed.push(index);
+    }
+    failed.sort_unstable();
+    assert_eq!(failed, [0, 1, 2, 4, 5, 6]);
+}

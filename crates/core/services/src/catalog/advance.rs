@@ -86,7 +86,9 @@ impl Catalog {
         let service = Arc::make_mut(entry.or_insert_with(|| Arc::new(Service::new(id.clone()))));
         service.cache = ServiceCache::default();
         let was_reported = service.may_have_reported_labels();
+        let earlier = service.definition().cloned();
         change(service);
+        service.update_open_faults(earlier.as_deref(), &self.state);
         if was_reported || service.may_have_reported_labels() {
             self.names_in_force = Arc::default();
         }

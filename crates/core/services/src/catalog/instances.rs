@@ -18,6 +18,7 @@ use regency_workload::framework;
 
 use super::Catalog;
 use crate::instance::Contact;
+use crate::outcomes::EndCause;
 use crate::{Instance, PathId, Service};
 
 impl Catalog {
@@ -72,7 +73,7 @@ impl Catalog {
         self.instances.insert(id, instance);
     }
 
-    fn instance_from_task(&self, task: &Arc<Task>) -> Option<Arc<Instance>> {
+    pub(crate) fn instance_from_task(&self, task: &Arc<Task>) -> Option<Arc<Instance>> {
         let instance = match self.instances.get(&task.key.task) {
             Some(known) => known.updated(task),
             None => self.new_instance(task)?,
@@ -157,32 +158,11 @@ impl Catalog {
 
     /// Records the failures and volume use of the tasks that completed between two states.
     pub(super) fn record_completed(&mut self, before: &State, after: &State) {
-        for ended in self.completed_since(before, after) {
+        let completed = framework::SERVICES.completed_since(before, after);
+        let ended = Vec::from_iter(completed.filter_map(|task| self.instance_from_task(task)));
+        for ended in ended {
             self.edit_service(ended.app(), |service| record_end(service, &ended));
         }
-    }
-
-    /// The instances of the tasks that completed between two states, the oldest first.
-    pub(crate) fn completed_since(&self, before: &State, after: &State) -> Vec<Arc<Instance>> {
-        let Some(framework) = framework::SERVICES.current(after) else {
-            return Vec::new();
-        };
-        // Completed tasks are appended, so the new ones follow the last that `before` had. A generation identifies one
-        // launch, even if its task id is used again.
-        let last = before
-            .framework(&framework.id)
-            .and_then(|it| it.completed_tasks.back());
-        let is_new = |task: &&Arc<Task>| last.is_none_or(|last| last.generation != task.generation);
-        let completed: Vec<_> = framework
-            .completed_tasks
-            .iter()
-            .rev()
-            .take_while(is_new)
-            .collect();
-        let oldest_first = completed.into_iter().rev();
-        oldest_first
-            .filter_map(|task| self.instance_from_task(task))
-            .collect()
     }
 }
 
@@ -210,8 +190,9 @@ fn record_end(service: &mut Service, ended: &Arc<Instance>) {
     if ended.has_failed() {
         service.last_failure = Some(Arc::clone(ended));
     }
-    if ended.has_failed() || ended.has_crashed() {
+    if ended.has_failed() || ended.has_crashed() || ended.end_cause() == EndCause::Lost {
         service.note_failure(ended);
     }
+    service.close_faults_outlived_by(ended);
     service.count_end(ended);
 }

@@ -3,7 +3,7 @@
 
 use regency_types::{ClusterTime, DurationMs, TaskState, WallTime};
 
-use crate::{Catalog, Definition, Service, Status};
+use crate::{Catalog, Definition, Instance, Service, Status};
 
 /// The time that a new deployment or a newly launched instance gets to begin serving, before it counts as a problem.
 const START_GRACE_PERIOD: DurationMs = DurationMs::from_secs(60);
@@ -21,26 +21,34 @@ pub(super) fn failing_message(service: &Service) -> String {
     let cause = failures
         .attempts
         .front()
-        .map(|it| it.cause_of_end())
+        .map(|it| short_cause(it))
         .unwrap_or_default();
-    let cause: String = cause
-        .lines()
-        .next()
-        .unwrap_or_default()
-        .chars()
-        .take(CAUSE_MAX)
-        .collect();
     format!(
         "app {} keeps failing, {} times so far; last: {cause}",
         service.id, failures.count
     )
 }
 
+fn short_cause(ended: &Instance) -> String {
+    let cause = ended.cause_of_end();
+    let line = cause.lines().next().unwrap_or_default();
+    line.chars().take(CAUSE_MAX).collect()
+}
+
+/// The message for an app that was changed while it kept failing.
+pub(super) fn inherited_failure_message(service: &Service, now: WallTime) -> Option<String> {
+    let cause = short_cause(service.inherited_crash(service.definition()?, now)?);
+    Some(format!(
+        "app {} kept failing, and its newest version has not run for longer yet; earlier: {cause}",
+        service.id
+    ))
+}
+
 /// The message for an app whose old version keeps failing while the newest cannot replace it.
 pub(super) fn failing_fallback_message(service: &Service, now: WallTime) -> Option<String> {
     let id = &service.id;
     let fallback = service.fallback().filter(|it| it.app.instances > 0)?;
-    service.is_in_crash_loop(&fallback, now).then(|| {
+    service.crash_loop(&fallback, now).map(|_| {
         format!("the old version of app {id} keeps failing during its upgrade; see 'regency service status {id}'")
     })
 }
@@ -141,7 +149,12 @@ pub(super) fn deployment_shortage_message(
         true => app.instances,
         false => before?.app.instances.min(app.instances),
     };
-    let n_needed = app.n_kept_healthy(n_expected);
+    let short_since = service.open_faults.short_since;
+    let n_needed = match short_since.is_some_and(|it| it + START_GRACE_PERIOD <= deployment.began) {
+        // The deployment is not the cause.
+        true => n_expected as usize,
+        false => app.n_kept_healthy(n_expected),
+    };
     (n_serving < n_needed && n_serving + n_starting(service, now) < n_needed).then(|| {
         format!(
             "app {id} serves with {n_serving} of {} instances during its deployment; see 'regency service status {id}'",
@@ -150,7 +163,12 @@ pub(super) fn deployment_shortage_message(
     })
 }
 
+/// The new instances that excuse a shortage. One that has lasted ends only when they serve.
 fn n_starting(service: &Service, now: ClusterTime) -> usize {
+    let short_since = service.open_faults.short_since;
+    if short_since.is_some_and(|it| now.since(it) > GROWTH_GRACE_PERIOD) {
+        return 0;
+    }
     service
         .instances()
         .filter(|it| it.is_live_and_reachable() && !it.is_serving())
@@ -204,12 +222,13 @@ fn old_version_shortage_message(
     })
 }
 
-/// Whether the deployment of an app has only just begun, and none of its instances is unreachable.
+/// Whether the deployment of an app and its time without a serving instance have only just begun, and none of its instances is unreachable.
 pub(super) fn is_starting(catalog: &Catalog, service: &Service, now: ClusterTime) -> bool {
     let id = service.deployment.as_ref();
     let deployment = id.and_then(|id| catalog.deployments.get(id));
-    let is_recent = deployment.is_some_and(|it| now.since(it.began) < START_GRACE_PERIOD);
-    is_recent
+    let is_recent = |time| now.since(time) < START_GRACE_PERIOD;
+    deployment.is_some_and(|it| is_recent(it.began))
+        && service.open_faults.down_since.is_none_or(is_recent)
         && service
             .instances()
             .all(|it| it.state() != TaskState::Unreachable)

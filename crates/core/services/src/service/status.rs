@@ -51,7 +51,7 @@ impl Service {
             || (wanted > 0
                 && self
                     .definition()
-                    .is_some_and(|it| self.is_in_crash_loop(it, now)))
+                    .is_some_and(|it| self.crash_loop(it, now).is_some()))
         {
             Status::Failing
         } else if self.deployment.is_some() {

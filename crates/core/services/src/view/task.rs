@@ -190,7 +190,8 @@ pub(super) fn recorded_failure<'a>(app: &'a PathId, record: &'a FailureRecord) -
 pub(super) fn last_failure(service: &Service) -> Option<TaskFailure<'_>> {
     service.last_failure.as_deref().map(failure).or_else(|| {
         let mut records = service.last_failures().into_iter();
-        let record = records.find(|it| it.state != TaskState::Finished)?;
+        let record = records
+            .find(|it| !matches!(it.state, TaskState::Finished | TaskState::GoneByOperator))?;
         Some(recorded_failure(&service.id, record))
     })
 }

@@ -81,3 +81,48 @@ fn failures_outlast_a_version_and_end_with_their_app() {
     scene.settle();
     assert!(scene.state.document(KEY).is_none());
 }
+
+fn runbooks(scene: &Fixture) -> Vec<String> {
+    let all = regency_services::problems::list(&scene.catalog, &Unrestricted, scene.now);
+    all.into_iter().map(|it| it.runbook).collect()
+}
+
+#[test]
+fn a_change_ends_a_crash_loop_only_when_an_instance_outlives_the_crashes() {
+    let mut scene = scene();
+    for _ in 0..3 {
+        scene.pass(100_000);
+        crash(&mut scene, "late");
+    }
+    for cmd in ["no better", "mended"] {
+        scene.put("web", json!({"cmd": cmd}));
+        scene.settle();
+        scene.pass(100_000);
+        crash(&mut scene, "late");
+        assert_eq!(runbooks(&scene), ["service-failing"], "{cmd}");
+    }
+    scene.pass(260_000);
+    scene.put("other", app(json!({"instances": 0})));
+    assert!(runbooks(&scene).is_empty());
+    scene.submit(&Request::RestartApp(id("web")), true).unwrap();
+    scene.settle();
+    assert!(runbooks(&scene).is_empty());
+}
+
+#[test]
+fn a_change_ends_no_outage_and_the_loss_of_an_agent_is_recorded() {
+    let mut scene = scene();
+    let before = scene.catalog.clone();
+    let agent = scene.tasks("web")[0].agent.clone();
+    scene.commit(Command::MarkAgentGone(MarkAgentGone { agent }));
+    scene.settle();
+    let ended = scene.catalog.instances_ended_since(&before);
+    assert_eq!(ended[0].hostname(), "a");
+    assert_eq!(stored_messages(&scene), [ended[0].cause_of_end()]);
+    assert!(!ended[0].cause_of_end().is_empty());
+    scene.pass(120_000);
+    for change in [json!({"instances": 2}), json!({"cmd": "other"})] {
+        scene.put("web", change);
+        assert_eq!(runbooks(&scene), ["service-down"]);
+    }
+}

@@ -68,7 +68,7 @@ impl Checker for RestoreChecker {
                 }
             }
             Event::Signalling(machine, process, cause) => {
-                self.check_signal(machine, process, cause)?
+                self.check_signal(world, machine, process, cause)?
             }
             _ => {}
         }
@@ -171,6 +171,7 @@ impl RestoreChecker {
 
     fn check_signal(
         &self,
+        world: &World,
         machine: &Machine,
         process: &Process,
         cause: SignalCause,
@@ -187,9 +188,9 @@ impl RestoreChecker {
                 "restore repeats a drain",
                 what,
             ),
-            SignalCause::Maintenance => Ok(()),
+            SignalCause::Maintenance if !world.is_restored() => Ok(()),
             _ if machine.is_marked_gone => Ok(()),
-            SignalCause::AgentShutdown => require(
+            SignalCause::AgentShutdown | SignalCause::Maintenance => require(
                 self.in_maintenance.contains(&process.pid),
                 "restore shuts an agent down",
                 what,

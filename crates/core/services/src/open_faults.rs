@@ -1,0 +1,73 @@
+//! What was wrong with an app and is not yet seen to be mended. A change of the app is no such evidence.
+//!
+//! Each master derives this from the states that it has seen since it started. It decides only what is listed as a problem.
+
+use std::sync::Arc;
+
+use regency_state::State;
+use regency_types::{ClusterTime, WallTime};
+
+use crate::failures::{RECOVERY_MS, lifetime_ms};
+use crate::{Definition, Instance, Service};
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OpenFaults {
+    /// Since when no instance serves.
+    pub(crate) down_since: Option<ClusterTime>,
+    /// Since when fewer instances serve than are wanted.
+    pub(crate) short_since: Option<ClusterTime>,
+    /// Of the crash loop of an earlier configuration, the recent attempt that ran longest.
+    crash: Option<Arc<Instance>>,
+}
+
+/// Whether an instance has run twice as long as one that crashed, or long enough to end any crash loop.
+fn has_outlived(instance: &Instance, crash: &Instance, until: WallTime) -> bool {
+    let age_ms = until.0.saturating_sub(instance.launched_at().0);
+    age_ms >= RECOVERY_MS || (instance.is_warm && age_ms >= 2 * lifetime_ms(crash))
+}
+
+impl Service {
+    /// Follows any change of the service. `earlier` is the definition that it had before.
+    pub(crate) fn update_open_faults(&mut self, earlier: Option<&Definition>, state: &State) {
+        let newest = self.definition().filter(|it| it.app.instances > 0);
+        let Some((config, wanted)) = newest.map(|it| (it.config, it.app.instances as usize)) else {
+            self.open_faults = OpenFaults::default();
+            return;
+        };
+        if let Some(earlier) = earlier.filter(|it| it.config != config && it.app.instances > 0) {
+            let own = self.crash_loop(earlier, state.wall());
+            let longest = own.and_then(|it| it.attempts.iter().max_by_key(|it| lifetime_ms(it)));
+            let crash = longest.or_else(|| self.inherited_crash(earlier, state.wall()));
+            self.open_faults.crash = crash.cloned();
+        }
+        let serving = self.counts().serving;
+        let faults = &mut self.open_faults;
+        for (since, is_open) in [
+            (&mut faults.down_since, serving == 0),
+            (&mut faults.short_since, serving < wanted),
+        ] {
+            *since = is_open.then(|| since.unwrap_or(state.now()));
+        }
+    }
+
+    /// Keeps the evidence that an instance gave before it ended.
+    pub(crate) fn close_faults_outlived_by(&mut self, ended: &Instance) {
+        let is_newest = self.definition().is_some_and(|it| ended.runs_config_of(it));
+        self.open_faults
+            .crash
+            .take_if(|crash| is_newest && has_outlived(ended, crash, ended.ended_at()));
+    }
+
+    /// A crash of an earlier configuration that kept failing, until an instance of this version has outlived it.
+    pub(crate) fn inherited_crash(
+        &self,
+        version: &Definition,
+        now: WallTime,
+    ) -> Option<&Arc<Instance>> {
+        let crash = self.open_faults.crash.as_ref()?;
+        let mut own = self
+            .instances()
+            .filter(|it| it.runs_config_of(version) && !it.task.is_terminal());
+        (!own.any(|it| has_outlived(it, crash, now))).then_some(crash)
+    }
+}
