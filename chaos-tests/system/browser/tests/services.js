@@ -107,7 +107,7 @@ module.exports = (test, cluster) => test('services appear, and say why they wait
   await shows(tab, '#timeline', 'creation');
   await audit(tab, 'service-usage');
   await open(tab, master, '/ui');
-  await tab.locator('a[href="/ui/runbooks/service-failing"]').first().dispatchEvent('click');
+  await tab.locator('a[href="/ui/runbooks/service-down"]').first().dispatchEvent('click');
   await shows(tab, 'article', 'First look');
   await audit(tab, 'runbook');
   await open(tab, master, '/ui/services/site/search');

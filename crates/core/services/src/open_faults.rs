@@ -1,4 +1,4 @@
-//! What was wrong with an app and is not yet seen to be mended. A change of the app is no such evidence.
+//! The faults of an app that nothing has shown to be mended. A change of the app is no evidence.
 //!
 //! Each master derives this from the states that it has seen since it started. It decides only what is listed as a problem.
 

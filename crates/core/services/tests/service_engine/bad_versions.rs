@@ -216,6 +216,8 @@ fn a_crash_loop_that_is_over_does_not_return_with_a_young_instance() {
         scene.put("web", json!({"instances": instances}));
         scene.settle();
     }
+    assert_eq!(status(&scene), Status::Deploying);
+    scene.pass(10_000);
     assert_eq!(status(&scene), Status::Running);
 }
 

@@ -98,8 +98,8 @@ fn a_change_ends_a_crash_loop_only_when_an_instance_outlives_the_crashes() {
         scene.put("web", json!({"cmd": cmd}));
         scene.settle();
         scene.pass(100_000);
-        crash(&mut scene, "late");
         assert_eq!(runbooks(&scene), ["service-failing"], "{cmd}");
+        crash(&mut scene, "late");
     }
     scene.pass(260_000);
     scene.put("other", app(json!({"instances": 0})));
