@@ -184,7 +184,8 @@ groups:
     interval: 15s
     rules:
       # Only the leader exports problems. Until one has led for a minute, the earlier ones still count, so that neither
-      # a change of leader nor an outage ends an alert or makes it wait again.
+      # a change of leader nor an outage ends an alert or makes it wait again. They also count while they may be among
+      # `others` and /metrics/workloads does not tell.
       - record: regency:problem:present
         expr: >-
           max by (cluster, problem, subject, role) (regency_master_problem_role or regency_workload_problem)
@@ -197,6 +198,9 @@ groups:
               or on(cluster, problem, subject) (regency:problem:present and on(cluster) up{job="regency-master"}))
             unless on(cluster) (regency_raft_is_leader == 1 and min_over_time(regency_raft_is_leader[1m]) == 1
               and regency_raft_is_leader offset 55s == 1))
+          or on(cluster, problem, subject) (regency:problem:present{role!=""}
+            and on(cluster, problem) regency_master_problem{subject="others"}
+            unless on(cluster, problem) regency_workload_problem)
 
       # Prometheus keeps the last list of targets that it had from a dead master, which names that master
       # (https://prometheus.io/docs/prometheus/latest/http_sd/). A target that is down while all members are healthy and
@@ -451,8 +455,11 @@ groups:
           description: Their disks, Docker and discovery raise no alerts. The targets page of Prometheus shows the error.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agents-not-scraped.md'
 
+      # Here and below, the last value of an agent counts while its scrapes fail, until that has its own ticket.
       - alert: RegencyAgentDiskFault
-        expr: regency_agent_faults{fault=~"disk-.*"} == 1
+        expr: >-
+          regency_agent_faults{fault=~"disk-.*"} == 1
+          or (last_over_time(regency_agent_faults{fault=~"disk-.*"}[15m]) == 1 and on(cluster, instance) up{job="regency-agent"} == 0)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -461,7 +468,9 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-disk-fault.md'
 
       - alert: RegencyAgentUnfit
-        expr: regency_agent_faults{fault!~"disk-.*|docker-.*"} == 1
+        expr: >-
+          regency_agent_faults{fault!~"disk-.*|docker-.*"} == 1
+          or (last_over_time(regency_agent_faults{fault!~"disk-.*|docker-.*"}[15m]) == 1 and on(cluster, instance) up{job="regency-agent"} == 0)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -470,7 +479,9 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-unfit.md'
 
       - alert: RegencyAgentStepOverdue
-        expr: regency_agent_steps_overdue > 0
+        expr: >-
+          regency_agent_steps_overdue > 0
+          or (last_over_time(regency_agent_steps_overdue[15m]) > 0 and on(cluster, instance) up{job="regency-agent"} == 0)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -479,7 +490,9 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-step-overdue.md'
 
       - alert: RegencyDockerUnreachable
-        expr: regency_agent_docker_unreachable == 1
+        expr: >-
+          regency_agent_docker_unreachable == 1
+          or (last_over_time(regency_agent_docker_unreachable[15m]) == 1 and on(cluster, instance) up{job="regency-agent"} == 0)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -490,7 +503,9 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/docker-unreachable.md'
 
       - alert: RegencyDiscoveryMissing
-        expr: regency_agent_discovery_notices{kind="discovery-missing"} == 1
+        expr: >-
+          regency_agent_discovery_notices{kind="discovery-missing"} == 1
+          or (last_over_time(regency_agent_discovery_notices{kind="discovery-missing"}[15m]) == 1 and on(cluster, instance) up{job="regency-agent"} == 0)
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -500,7 +515,9 @@ groups:
 
       - alert: RegencyDiscoveryStale
         expr: >-
-          regency_agent_discovery_notices{kind="discovery-stale"} == 1
+          (regency_agent_discovery_notices{kind="discovery-stale"} == 1
+            or (last_over_time(regency_agent_discovery_notices{kind="discovery-stale"}[15m]) == 1
+              and on(cluster, instance) up{job="regency-agent"} == 0))
           unless on(cluster) (regency:outage:firing
             unless on(cluster) ALERTS{alertname="RegencyDiscoveryStale", alertstate="firing"})
         for: 2m
@@ -511,7 +528,9 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-stale.md'
 
       - alert: RegencyDiscoveryPorts
-        expr: regency_agent_discovery_notices{kind="discovery-ports"} == 1
+        expr: >-
+          regency_agent_discovery_notices{kind="discovery-ports"} == 1
+          or (last_over_time(regency_agent_discovery_notices{kind="discovery-ports"}[15m]) == 1 and on(cluster, instance) up{job="regency-agent"} == 0)
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -520,7 +539,9 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-ports.md'
 
       - alert: RegencyDiscoveryOutdated
-        expr: regency_agent_discovery_notices{kind="discovery-outdated"} == 1
+        expr: >-
+          regency_agent_discovery_notices{kind="discovery-outdated"} == 1
+          or (last_over_time(regency_agent_discovery_notices{kind="discovery-outdated"}[15m]) == 1 and on(cluster, instance) up{job="regency-agent"} == 0)
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -826,10 +847,12 @@ groups:
             `regency service status APP` says why instances are not launched, or how they failed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-down.md'
 
-      # No second ticket for an app that is known to be down.
+      # No second ticket for an app that is known to be down. A hold after a restore is no recovery.
       - alert: RegencyServiceFailing
         expr: >-
-          max by (cluster, subject, role) (regency:problem:present{problem="service-failing"})
+          (max by (cluster, subject, role) (regency:problem:present{problem="service-failing"})
+            or (max by (cluster, subject, role) (regency:problem:present{problem="service-held"})
+              and on(cluster, subject) ALERTS{alertname="RegencyServiceFailing", alertstate="firing"}))
           unless on(cluster, subject) (ALERTS{alertname="RegencyServiceDown", alertstate="firing"}
             unless on(cluster, subject) ALERTS{alertname="RegencyServiceFailing", alertstate="firing"})
         for: 1m
@@ -868,7 +891,7 @@ groups:
       - alert: RegencyServiceDegraded
         expr: >-
           max by (cluster, subject, role) (regency:problem:present{problem="service-degraded"})
-          or (max by (cluster, subject, role) (regency:problem:present{problem=~"service-down|service-failing"})
+          or (max by (cluster, subject, role) (regency:problem:present{problem=~"service-(down|failing|held)"})
             and on(cluster, subject) ALERTS{alertname="RegencyServiceDegraded", alertstate="firing"})
         for: 30m
         labels: { severity: warning }
@@ -983,7 +1006,10 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-waiting.md'
 
       - alert: RegencyJobStalled
-        expr: max by (cluster, subject, role) (regency:problem:present{problem="job-stalled"})
+        expr: >-
+          max by (cluster, subject, role) (regency:problem:present{problem="job-stalled"})
+          or (max by (cluster, subject, role) (regency:problem:present{problem=~"job-(failed|missed|waiting|blocked)"})
+            and on(cluster, subject) ALERTS{alertname="RegencyJobStalled", alertstate="firing"})
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -149,3 +149,23 @@ tests:
         eval_time: 75m
         exp_samples:
           - { labels: '{app="/web", role="shop"}', value: 0.25 }
+
+  - name: neither a failed scrape nor a hold after a restore ends a ticket
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - { series: 'up{job="regency-agent", instance="a"}', values: 1x9 0 1x9 }
+      - { series: 'regency_agent_faults{instance="a", fault="disk-read-only"}', values: 1x9 stale 1x9 }
+      - { series: 'regency_master_problem{problem="job-failed", subject="others"}', values: 1x20 }
+      - { series: 'regency_workload_problem{problem="job-failed", subject="z", role="db"}', values: 1x5 stale }
+      - { series: 'regency_workload_problem{problem="service-failing", subject="/a", role="shop"}', values: 1x8 stale }
+      - { series: 'regency_workload_problem{problem="service-held", subject="/a", role="shop"}', values: _x9 1x9 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="RegencyAgentDiskFault"}', value: 1 }
+          - { labels: '{alertname="RegencyJobFailed"}', value: 1 }
+          - { labels: '{alertname="RegencyJobFailed", role="db"}', value: 1 }
+          - { labels: '{alertname="RegencyServiceFailing", role="shop"}', value: 1 }

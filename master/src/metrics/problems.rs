@@ -29,7 +29,9 @@ pub(super) fn role_of<'a>(
         ProblemArea::Services => {
             let deployment = apps.deployment(&problem.subject, &Unrestricted).ok();
             let deployed = deployment.filter(|_| problem.runbook == "deployment-stalled");
-            let app = match deployed.and_then(|it| it.changes.first()) {
+            let app = match deployed
+                .and_then(|it| it.changes.iter().find(|change| !change.is_done(apps)))
+            {
                 Some(change) => change.app.clone(),
                 None => PathId::new(&problem.subject).ok()?,
             };

@@ -12,18 +12,10 @@ use crate::{Definition, Instance, Service};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OpenFaults {
-    /// Since when no instance serves.
-    pub(crate) down_since: Option<ClusterTime>,
     /// Since when fewer instances serve than are wanted.
     pub(crate) short_since: Option<ClusterTime>,
     /// Of the crash loop of an earlier configuration, the recent attempt that ran longest.
     crash: Option<Arc<Instance>>,
-}
-
-/// Whether an instance has run twice as long as one that crashed, or long enough to end any crash loop.
-fn has_outlived(instance: &Instance, crash: &Instance, until: WallTime) -> bool {
-    let age_ms = until.0.saturating_sub(instance.launched_at().0);
-    age_ms >= RECOVERY_MS || (instance.is_warm && age_ms >= 2 * lifetime_ms(crash))
 }
 
 impl Service {
@@ -40,22 +32,16 @@ impl Service {
             let crash = longest.or_else(|| self.inherited_crash(earlier, state.wall()));
             self.open_faults.crash = crash.cloned();
         }
-        let serving = self.counts().serving;
-        let faults = &mut self.open_faults;
-        for (since, is_open) in [
-            (&mut faults.down_since, serving == 0),
-            (&mut faults.short_since, serving < wanted),
-        ] {
-            *since = is_open.then(|| since.unwrap_or(state.now()));
-        }
+        let since = self.open_faults.short_since.unwrap_or(state.now());
+        self.open_faults.short_since = (self.counts().serving < wanted).then_some(since);
     }
 
     /// Keeps the evidence that an instance gave before it ended.
     pub(crate) fn close_faults_outlived_by(&mut self, ended: &Instance) {
         let is_newest = self.definition().is_some_and(|it| ended.runs_config_of(it));
-        self.open_faults
-            .crash
-            .take_if(|crash| is_newest && has_outlived(ended, crash, ended.ended_at()));
+        if is_newest && self.shows_recovery(ended, ended.ended_at()) {
+            self.open_faults.crash = None;
+        }
     }
 
     /// A crash of an earlier configuration that kept failing, until an instance of this version has outlived it.
@@ -68,6 +54,23 @@ impl Service {
         let mut own = self
             .instances()
             .filter(|it| it.runs_config_of(version) && !it.task.is_terminal());
-        (!own.any(|it| has_outlived(it, crash, now))).then_some(crash)
+        (!own.any(|it| self.shows_recovery(it, now))).then_some(crash)
+    }
+
+    /// Whether an instance has run twice as long as the one that crashed, or long enough to end any crash loop. Beside
+    /// crashes of its own configuration only the latter counts, and from the last of those.
+    fn shows_recovery(&self, instance: &Instance, until: WallTime) -> bool {
+        let is_own = self.failures.config == instance.labels.config;
+        let own_crash = self
+            .failures
+            .attempts
+            .front()
+            .filter(|_| is_own)
+            .map(|it| it.ended_at());
+        let since = instance.launched_at().max(own_crash.unwrap_or_default());
+        let age_ms = until.0.saturating_sub(since.0);
+        let crash = self.open_faults.crash.as_ref();
+        let has_outlived = crash.is_some_and(|it| age_ms >= 2 * lifetime_ms(it));
+        age_ms >= RECOVERY_MS || (instance.is_warm && own_crash.is_none() && has_outlived)
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use regency_api::problems::{Problem, ProblemArea, Severity};
 use regency_state::State;
 use regency_state::model::{Agent, Evacuation};
-use regency_types::{ClusterTime, DurationMs};
+use regency_types::{ClusterTime, DurationMs, TaskState};
 
 use self::availability::{
     degraded_message, deployment_shortage_message, down_message, failing_fallback_message,
@@ -83,7 +83,15 @@ fn add_app_problems(
     {
         add("service-failing", message);
     }
-    let is_down = definition.app.instances > 0 && service.counts().serving == 0;
+    // An app on every agent wants no instance on one that is unreachable, but nobody has asked for that.
+    let has_lost_agents = || {
+        let mut instances = service.all_instances();
+        definition.app.every_agent
+            && instances
+                .any(|it| it.task.state == TaskState::Unreachable && !it.is_on_draining_agent)
+    };
+    let is_down =
+        service.counts().serving == 0 && (definition.app.instances > 0 || has_lost_agents());
     if is_down && !is_starting(catalog, service, now) {
         add("service-down", down_message(service, definition));
     }
@@ -126,7 +134,7 @@ pub fn unfinished_drains(catalog: &Catalog, state: &State, rights: &dyn Rights) 
             }
             Some(Evacuation::Maintenance) => has_window_begun(agent),
         };
-        should_be_empty && agent.is_registered() && !agent.tasks.is_empty()
+        should_be_empty && !agent.tasks.is_empty()
     };
     let problems = state.agents().filter(|it| is_waiting(it)).map(|agent| {
         let host = &agent.spec.hostname;

@@ -187,7 +187,7 @@ impl RequestPlanner<'_> {
         let mut run = Run {
             epoch: self.draft.epoch(),
             // The digest of this request, by which `retry` recognizes it if the client sends it again.
-            retry_request: self.digest.clone(),
+            retry_request: Some(self.digest.clone().unwrap_or_default()),
             submitted: self.cx.now,
             startable_since: None,
             started: None,

@@ -69,7 +69,7 @@ pub(crate) struct Run {
     pub(crate) limits: RunLimits,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) origin: Origin,
-    /// The digest of the last request that retried it.
+    /// The digest of the last request that retried it; empty if that had none.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) retry_request: Option<String>,
     /// The dependencies that have a run in the same workflow.

@@ -30,7 +30,9 @@ impl View<'_> {
             regency_workload::before_deploy::is_job(job.as_str())
                 || crate::federation::is_guest_job(job.as_str())
         };
-        if let Some(failure) = self.last_failure_message(job)
+        if let Some(failure) = self
+            .last_failure_message(job)
+            .or_else(|| self.retry_message(job))
             && !is_reported_elsewhere()
         {
             return Some(failure);
@@ -56,6 +58,23 @@ impl View<'_> {
             .chain(last_ended)
             .filter(|run| run.is_unsuccessful() && !self.is_backfilled(run))
             .find_map(|run| self.failure_message(job, run))
+    }
+
+    /// The message about a failed run whose retry has not ended, unless a later run has.
+    fn retry_message(&self, job: &JobId) -> Option<String> {
+        let mut unfinished = self.catalog.unfinished_runs(job).rev();
+        let run = unfinished.find(|it| it.retry_request.is_some() && !it.origin.is_backfill)?;
+        let failure = run.reported_failure()?;
+        let newest_finished = self.catalog.finished_runs(job).next_back();
+        let is_open = newest_finished.is_none_or(|it| it.sequence < run.sequence)
+            && (run.origin.due.is_some() || self.is_recent(failure.finished))
+            && self.catalog.is_run_visible(run, self.reader.rights);
+        is_open.then(|| {
+            format!(
+                "run {} of job {job} failed, and its retry has not ended",
+                run.key.id
+            )
+        })
     }
 
     /// Whether a later backfill has succeeded for the due time of a run.

@@ -351,3 +351,17 @@ fn a_stopped_run_ends_no_failure() {
     assert_eq!(jobs.runs("tick")[1].state, Stopped);
     assert_eq!(runbooks(&jobs), ["job-failed"]);
 }
+
+#[test]
+fn a_retry_ends_the_problem_of_a_failed_run_only_by_its_success() {
+    let mut jobs = Jobs::new(&[job("dump", json!({}))]);
+    jobs.submit("dump");
+    jobs.settle();
+    jobs.exit(1);
+    jobs.request(&Request::Retry(job_id("dump"), "latest".into()))
+        .unwrap();
+    jobs.settle();
+    assert_eq!(runbooks(&jobs), ["job-failed"]);
+    jobs.exit(0);
+    assert!(runbooks(&jobs).is_empty());
+}

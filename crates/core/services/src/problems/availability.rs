@@ -222,13 +222,13 @@ fn old_version_shortage_message(
     })
 }
 
-/// Whether the deployment of an app and its time without a serving instance have only just begun, and none of its instances is unreachable.
+/// Whether the deployment of an app and its shortage have only just begun, and none of its instances is unreachable.
 pub(super) fn is_starting(catalog: &Catalog, service: &Service, now: ClusterTime) -> bool {
     let id = service.deployment.as_ref();
     let deployment = id.and_then(|id| catalog.deployments.get(id));
     let is_recent = |time| now.since(time) < START_GRACE_PERIOD;
     deployment.is_some_and(|it| is_recent(it.began))
-        && service.open_faults.down_since.is_none_or(is_recent)
+        && service.open_faults.short_since.is_none_or(is_recent)
         && service
             .instances()
             .all(|it| it.state() != TaskState::Unreachable)

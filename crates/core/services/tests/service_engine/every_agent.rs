@@ -112,3 +112,14 @@ fn an_agent_that_returns_with_its_instance_has_no_second_room_kept() {
         [1, 0]
     );
 }
+
+#[test]
+fn the_loss_of_its_last_agent_is_an_outage() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("exporter", exporter());
+    cluster.settle();
+    cluster.lose(&cluster.tasks("exporter")[0].agent.clone());
+    cluster.pass(3_600_000);
+    let problems = problems::list(&cluster.catalog, &Unrestricted, cluster.now);
+    assert_eq!(problems[0].runbook, "service-down");
+}

@@ -101,9 +101,11 @@ fn a_change_ends_a_crash_loop_only_when_an_instance_outlives_the_crashes() {
         assert_eq!(runbooks(&scene), ["service-failing"], "{cmd}");
         crash(&mut scene, "late");
     }
-    scene.pass(260_000);
-    scene.put("other", app(json!({"instances": 0})));
-    assert!(runbooks(&scene).is_empty());
+    for (ms, expected) in [(260_000, &["service-failing"][..]), (60_000, &[])] {
+        scene.pass(ms);
+        scene.put("clock", app(json!({"instances": 0, "cmd": ms.to_string()})));
+        assert_eq!(runbooks(&scene), expected);
+    }
     scene.submit(&Request::RestartApp(id("web")), true).unwrap();
     scene.settle();
     assert!(runbooks(&scene).is_empty());
@@ -125,4 +127,18 @@ fn a_change_ends_no_outage_and_the_loss_of_an_agent_is_recorded() {
         scene.put("web", change);
         assert_eq!(runbooks(&scene), ["service-down"]);
     }
+}
+
+#[test]
+fn a_rollout_that_stops_first_hides_no_older_shortage() {
+    let mut scene = Fixture::new(&["a"]);
+    let strategy = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
+    let spread = json!({"instances": 2, "constraints": [["hostname", "UNIQUE"]], "upgradeStrategy": strategy});
+    scene.put("web", app(spread));
+    scene.settle();
+    scene.pass(700_000);
+    scene.put("web", json!({"cmd": "other", "cpus": 1000}));
+    assert_eq!(runbooks(&scene), ["service-degraded"]);
+    scene.report(&scene.tasks("web")[0], TaskState::Killed, None);
+    assert_eq!(runbooks(&scene), ["service-down"]);
 }
