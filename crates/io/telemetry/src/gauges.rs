@@ -3,6 +3,7 @@
 //! The recorder of the `metrics` crate keeps a series until the process ends, even that of a removed role. These gauges
 //! keep no state between scrapes.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use crate::catalogue::{Kind, Metric};
@@ -48,16 +49,11 @@ impl Gauges {
             self.text.push_str(name);
             let labels = metric.labels.iter().zip(values);
             for (n, (label, value)) in labels.enumerate() {
-                let separator = if n == 0 { '{' } else { ',' };
-                let _ = write!(
-                    self.text,
-                    "{separator}{}=\"{}\"",
-                    label.name,
-                    escaped(value)
-                );
+                self.text.push(if n == 0 { '{' } else { ',' });
+                self.text.extend([label.name, "=\"", &escaped(value), "\""]);
             }
-            let end = if N == 0 { "" } else { "}" };
-            let _ = writeln!(self.text, "{end} {value}");
+            self.text.push_str(if N == 0 { " " } else { "} " });
+            let _ = writeln!(self.text, "{value}");
         }
     }
 
@@ -70,9 +66,12 @@ impl Gauges {
 
 /// A label's value as the text format wants it. The exporter's own function takes two backslashes for one that is
 /// escaped already, and so gives two roles the same name.
-fn escaped(value: &str) -> String {
+fn escaped(value: &str) -> Cow<'_, str> {
+    if !value.bytes().any(|it| matches!(it, b'\\' | b'"' | b'\n')) {
+        return value.into();
+    }
     let value = value.replace('\\', "\\\\").replace('"', "\\\"");
-    value.replace('\n', "\\n")
+    value.replace('\n', "\\n").into()
 }
 
 #[cfg(test)]

@@ -63,9 +63,9 @@ use axum::routing::{MethodRouter, any};
 use regency_auth::Caller;
 use regency_raft_store::ProposeError;
 use regency_state::{Command, State, Verdict};
-use tower_http::compression::CompressionLayer;
 use tower_http::compression::Predicate as _;
 use tower_http::compression::predicate::SizeAbove;
+use tower_http::compression::{CompressionLayer, CompressionLevel};
 
 use crate::api::responses::text;
 use crate::query::{LocalState, MasterIdentity, View};
@@ -187,9 +187,11 @@ pub fn routes<C: OperatorContext>() -> Router<C> {
     let router = maintenance::routes(router);
     // Endless event streams are not compressed.
     let compressed = SizeAbove::new(COMPRESSED_BYTES_MIN).and(events::is_finite);
+    // It runs on the threads that also commit.
+    let compression = CompressionLayer::new().quality(CompressionLevel::Fastest);
     router
         .layer(map_request(receipts::attach_identity))
-        .layer(CompressionLayer::new().compress_when(compressed))
+        .layer(compression.compress_when(compressed))
 }
 
 /// A 404 with the body that Mesos sends.
