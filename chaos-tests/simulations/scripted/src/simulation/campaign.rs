@@ -373,7 +373,7 @@ mod tests {
         assert_seeds_hold(Profile::Applications, &[63_690, 65_970]);
         assert_seeds_hold(
             Profile::Discovery,
-            &[108_953, 120_202, 147_041, 154_534, 162_197],
+            &[108_953, 120_202, 147_041, 154_534, 162_197, 220_432],
         );
     }
 

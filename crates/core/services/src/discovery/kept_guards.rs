@@ -33,15 +33,19 @@ impl Service {
         configs
             .filter(|config| *config != published)
             .filter(|config| match awaited.filter(|it| it.config == *config) {
-                Some(newest) => self.may_have_lost_promotion(newest),
+                Some(newest) => self.may_have_been_published(newest),
                 None => had_other_routes(*config),
             })
             .filter(|config| self.instances_of(*config).any(|it| self.takes_traffic(it)))
             .collect()
     }
 
-    /// Whether the canary of a restored backup has outlived the instances that it was to replace.
-    fn may_have_lost_promotion(&self, newest: &Definition) -> bool {
+    /// Whether the former cluster may have published the candidate of a restored backup: it has passed its gates, or is a
+    /// canary that has outlived the instances that it was to replace.
+    fn may_have_been_published(&self, newest: &Definition) -> bool {
+        if !self.rollout.is_at_gate() {
+            return self.is_older_than_restore(newest);
+        }
         let canary = self.rollout.canary();
         canary.is_some_and(|it| it.needs_order || self.is_older_than_restore(newest))
             && self
