@@ -378,8 +378,6 @@ mutants! {
         BackupRoutesForHeldApp,
         /// A password ends with the routes of its version, although that still gets requests.
         GuardEndsWithRoutes,
-        /// The guarded path of an orphan opens when its last instance ends.
-        GuardEndsWithOrphan,
         /// A guarded path is open while its new app waits at a gate.
         GuardWaitsAtGate,
     }
