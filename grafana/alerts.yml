@@ -831,12 +831,15 @@ groups:
           max by (cluster, app, role) (regency_app_instances{state="serving"}) > bool 0
           and on(cluster, app, role) regency_app_instances{state="wanted"} > 0
 
-      # The short lives of an app that keeps failing do not end it.
+      # The short lives of an app that keeps failing do not end it. After a recent failure it must serve for five minutes.
       - alert: RegencyServiceDown
         expr: >-
           max by (cluster, subject, role) (regency:problem:present{problem="service-down"})
-          or (max by (cluster, subject, role) (regency:problem:present{problem="service-failing"})
-            and on(cluster, subject) ALERTS{alertname="RegencyServiceDown", alertstate="firing"})
+          or ((max by (cluster, subject, role) (regency:problem:present{problem="service-failing"})
+              or (max by (cluster, subject, role) (last_over_time(regency:problem:present{problem="service-down"}[5m]))
+                and on(cluster, subject) label_replace(
+                  increase(regency_app_instance_ends_total{cause!="stopped"}[15m]) > 0, "subject", "$1", "app", "(.+)")))
+            and on(cluster, subject, role) ALERTS{alertname="RegencyServiceDown", alertstate="firing"})
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -169,3 +169,16 @@ tests:
           - { labels: '{alertname="RegencyJobFailed"}', value: 1 }
           - { labels: '{alertname="RegencyJobFailed", role="db"}', value: 1 }
           - { labels: '{alertname="RegencyServiceFailing", role="shop"}', value: 1 }
+
+  - name: a short life before the crash loop is known ends no outage, and five minutes do
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x30 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x30 }
+      - { series: 'regency_workload_problem{problem="service-down", subject="/a", role="shop"}', values: 1x11 stale }
+      - { series: 'regency_app_instance_ends_total{app="/a", role="shop", cause="failed"}', values: 1x6 2x23 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 14m
+        exp_samples: [{ labels: '{alertname="RegencyServiceDown", role="shop"}', value: 1 }]
+      - { expr: *firing, eval_time: 18m }
