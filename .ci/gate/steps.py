@@ -279,7 +279,8 @@ def _analysis() -> list[Step]:
             "alerts",
             "each alert fires when it should, and only then",
             'prometheus=$(.ci/prometheus)\n"$prometheus/promtool" test rules grafana/*_test.yml',
-            300,
+            # Two minutes of work, but at the lowest priority it waits through most of the gate.
+            900,
             "get-prometheus",
         ),
         compute(
