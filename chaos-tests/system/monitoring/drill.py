@@ -50,9 +50,9 @@ def put_app(master: Client, name: str, cmd: str, **fields: object) -> None:
     master.request("PUT", f"/v2/apps/shop/{name}?force=true", TASK | {"cmd": cmd, "role": "shop"} | fields)
 
 
-def backup_job(cmd: str) -> Json:
+def backup_job(cmd: str, is_enabled: bool = True) -> Json:
     """A minute stands for its night."""
-    schedule = {"id": "nightly", "cron": "* * * * *", "concurrencyPolicy": "FORBID"}
+    schedule = {"id": "nightly", "cron": "* * * * *", "concurrencyPolicy": "FORBID", "enabled": is_enabled}
     return {"id": "backup", "run": TASK | {"cmd": cmd, "role": "db"}, "schedules": [schedule]}
 
 
@@ -151,6 +151,10 @@ def main(program: str, pictures: str = "") -> None:
         hang.unlink()
         put_app(in_east, "web", HEALTHY)
         put_app(in_west, "cache", HEALTHY)
+        has_succeeded = 'time() - regency_job_last_success_timestamp_seconds{cluster="east"} < 60'
+        until("the job has succeeded", lambda: prometheus.query(has_succeeded), 3 * MINUTE, 2)
+        # A missed due time is listed for an hour, unless the schedule is disabled.
+        in_east.request("PUT", "/regency/jobs", backup_job("true", is_enabled=False))
         await_all(notifications, "resolved", 12, mended_at)
         sent = sorted({it.labels["alertname"] for it in notifications})
         print(f"each fault has reached its owner, and none was resolved early; sent: {', '.join(sent)}")
