@@ -39,7 +39,7 @@ FAULTS = [
     Fault("tickets", {"cluster": "east", "subject": "backup", "role": "db"}, "RegencyJobMissed"),
     Fault("shop", {"cluster": "west", "subject": "/shop/cache"}, "RegencyServiceFailing"),
 ]
-# These may come as well.
+# These may come as well, or first: then they hold back the fault with the same labels, and stand for it.
 CONSEQUENCES = [
     Fault("shop", {"cluster": "east", "subject": "/shop/web"}, "RegencyServiceDown"),
     Fault("shop", {"cluster": "west", "subject": "/shop/cache"}, "RegencyServiceDown"),
@@ -64,7 +64,8 @@ def is_all_scraped() -> None:
 
 
 def has_arrived(notifications: list[Notification], fault: Fault, status: str) -> bool:
-    return any(fault.explains(it) and it.status == status for it in notifications)
+    forms = [fault, *(it for it in CONSEQUENCES if it.labels == fault.labels)]
+    return any(form.explains(it) and it.status == status for it in notifications for form in forms)
 
 
 def check(notifications: list[Notification], mended_at: float) -> None:
