@@ -46,6 +46,10 @@ class Dashboards(unittest.TestCase):
             for target in panel.get("targets", []):
                 self.assertNotRegex(target["expr"], r"regency_agent_\w+\{[^}]*\}\[\$__rate_interval\]", place)
 
+    def test_the_window_of_an_annotation_covers_any_step(self):
+        annotations = [it for dashboard in self.dashboards.values() for it in dashboard["annotations"]["list"]]
+        self.assertEqual({window for it in annotations for window in re.findall(r"\[(.*?)\]", it["expr"])}, {"$__rate_interval"})
+
     def test_runbooks_exist(self):
         named = {problem.runbook for problem in PROBLEMS}
         for _, panel in self.panels():

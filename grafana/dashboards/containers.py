@@ -159,7 +159,7 @@ def _agents():
             column("instance", "Agent"),
             column("Value #A", "Docker", 150, maps=[(0, "ok", GREEN), (1, "does not answer", RED)], colored="text"),
             column("Value #B", "Disk", 100, maps=[(0, "ok", GREEN), (1, "full", RED)], colored="text"),
-            column("Value #C", "Limits exceeded in the last hour", 230, decimals=0),
+            column("Value #C", "Limits exceeded in the last hour", 270, decimals=0),
         ],
         ["docker-unreachable", "agent-disk-fault", "limits-exceeded"],
         sort="Limits exceeded in the last hour",

@@ -35,7 +35,11 @@ def build_app() -> Json:
         "datasource": SOURCE,
         "enable": True,
         "iconColor": "blue",
-        "expr": f"{_increase('regency_app_rollouts_total', APP, 'outcome', '1m')} > 0",
+        # Grafana asks at steps that grow with the time range (`annotations.ts` of @grafana/prometheus), so a fixed
+        # window would miss the rollouts between two steps.
+        "expr": f"{_increase('regency_app_rollouts_total', APP, 'outcome', '$__rate_interval')} > 0",
+        # The scrape interval of workloads, which $__rate_interval then allows for (`interpolateVariables` in promlib).
+        "step": "15s",
         "titleFormat": "Rollout {{outcome}}",
     }
     return dashboard(APP_UID, "Regency: one app", description, rows, variables) | {"annotations": {"list": [rollouts]}}

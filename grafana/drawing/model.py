@@ -50,6 +50,7 @@ class Dashboard:
             self.title = self.fields["title"]
             self.panels = [Panel(fields) for fields in self.fields["panels"]]
             self.variables = self.fields["templating"]["list"]
+            self.annotations = [it for it in self.fields.get("annotations", {}).get("list", []) if it["enable"]]
         except (ValueError, KeyError, TypeError) as error:
             raise DashboardError(f"{path} is no dashboard: {error!r}") from error
 
@@ -72,6 +73,21 @@ class Dashboard:
         return values | {variable["name"]: ".+" for variable in self.variables if variable["type"] == "query"}
 
 
+def events(annotation, prometheus, values, start, end, step):
+    """What an annotation marks. Neighbouring points are one event, as in `annotations.ts` of @grafana/prometheus."""
+    found = []
+    step_min = int(annotation["step"].removesuffix("s"))
+    step = max(step, step_min)
+    for series in prometheus.range(fill_in(annotation["expr"], values | step_values(step, step_min)), start, end, step):
+        title = re.sub(r"\{\{(\w+)\}\}", lambda label: series.labels.get(label[1], ""), annotation["titleFormat"])
+        last = None
+        for time in (time for time, value in series.points if value > 0):
+            if last is None or time - last["end"] > step * 1.5:
+                found.append(last := {"title": title, "color": annotation["iconColor"], "start": time})
+            last["end"] = time
+    return found
+
+
 def _first_value(variable, values, prometheus, start, end):
     found = _LABEL_VALUES.fullmatch(variable["definition"])
     if found is None:
@@ -92,7 +108,7 @@ def fill_in(text, values):
     return _VARIABLE.sub(value, text)
 
 
-def step_values(step):
+def step_values(step, scrape_interval=SCRAPE_INTERVAL_S):
     """Grafana's own variables that depend on the distance of two points, in seconds."""
-    rate = max(step + SCRAPE_INTERVAL_S, 4 * SCRAPE_INTERVAL_S)
+    rate = max(step + scrape_interval, 4 * scrape_interval)
     return {"__interval": f"{step}s", "__rate_interval": f"{rate}s"}

@@ -1,6 +1,6 @@
 // Shows the dashboard in `window.shown` (see picture.py) with the components of @grafana/ui.
 //
-// The state timeline is part of Grafana's application only, so this page has its own.
+// The state timeline and the marks of annotations are part of Grafana's application only, so this page has its own.
 'use strict';
 
 const { cacheFieldDisplayNames, dateTime, getDisplayValueAlignmentFactors, ThemeContext } = require('@grafana/data');
@@ -13,7 +13,7 @@ require('uplot/dist/uPlot.min.css');
 
 const { figuresOf, framesOf, theme } = require('../frames/frames');
 
-const { dashboard, answers, instance, start, end, step, layout } = window.shown;
+const { dashboard, answers, events, instance, start, end, step, layout } = window.shown;
 const [from, to] = [dateTime(start * 1000), dateTime(end * 1000)];
 const timeRange = { from, to, raw: { from, to } };
 
@@ -49,10 +49,29 @@ function table(panel, [data], size) {
   return h(TableNG, { ...size, data, sortBy: panel.options.sortBy, cellHeight: 'sm', timeRange });
 }
 
+function markEvents(plot) {
+  const { ctx, bbox } = plot;
+  ctx.save();
+  ctx.font = `11px ${theme.typography.fontFamily}`;
+  ctx.textBaseline = 'top';
+  events.forEach((event, i) => {
+    const [left, right] = [event.start, event.end].map((seconds) => plot.valToPos(seconds * 1000, 'x', true));
+    const isLate = left > bbox.left + bbox.width / 2;
+    ctx.fillStyle = theme.visualization.getColorByName(event.color);
+    ctx.globalAlpha = 0.3;
+    ctx.fillRect(left, bbox.top, Math.max(right - left, 2), bbox.height);
+    ctx.globalAlpha = 1;
+    ctx.textAlign = isLate ? 'right' : 'left';
+    ctx.fillText(event.title, isLate ? left - 3 : right + 3, bbox.top + 4 + 13 * (i % 4));
+  });
+  ctx.restore();
+}
+
 function lines(panel, frames, size) {
   // NaN is a gap (`prepareGraphableFields` in Grafana's timeseries/utils.ts).
   for (const { fields: [, field] } of frames) field.values = field.values.map((one) => (Number.isFinite(one) ? one : null));
-  return h(TimeSeries, { ...size, frames, timeRange, timeZone: 'browser', legend: panel.options.legend, structureRev: 1 });
+  const properties = { ...size, frames, timeRange, timeZone: 'browser', legend: panel.options.legend, structureRev: 1 };
+  return h(TimeSeries, properties, (builder) => builder.addHook('draw', markEvents));
 }
 
 function timeline(panel, frames, { height }) {

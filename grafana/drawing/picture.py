@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from .model import DashboardError, fill_in, step_values
+from .model import DashboardError, events, fill_in, step_values
 
 HERE = Path(__file__).resolve().parent
 ENVIRONMENT = HERE.parent.parent / "chaos-tests/support/environment"
@@ -31,6 +31,7 @@ def draw(dashboard, prometheus, values, start, end, step, picture):
     shown = {
         "dashboard": dashboard.fields,
         "answers": [[answer(query) for query in panel.queries] for panel in dashboard.panels],
+        "events": [event for it in dashboard.annotations for event in events(it, prometheus, values, start, end, step)],
         "instance": values.get("instance", ""),
         "start": start,
         "end": end,

@@ -4,9 +4,12 @@ Each reaches the webhook of its owner, and is resolved after it is mended, not b
 No other page is sent, and no other ticket about an app or a job. Tickets about a slow machine may be true.
 """
 
+import json
+import string
 import subprocess
 import sys
 import time
+from pathlib import Path
 from typing import NamedTuple
 
 import servers
@@ -102,6 +105,18 @@ def check_no_gap(seconds: float) -> None:
     assert not restarted, f"these began twice: {restarted}"
 
 
+def check_rollout_is_annotated(seconds: float) -> None:
+    """Grafana's step and window depend on the time range, and its points may fall anywhere."""
+    dashboard = json.loads(Path(CHECKOUT, "grafana/regency-app.json").read_text())
+    (rollouts,) = dashboard["annotations"]["list"]
+    for step in (15, 60, 300):
+        values = {"cluster": "west", "role": "shop", "app": "/shop/cache", "__rate_interval": f"{max(step + 15, 60)}s"}
+        expr = string.Template(rollouts["expr"]).substitute(values)
+        # The last point may lie before the rollout, so the range reaches one step into the future.
+        marked = f"max_over_time(({expr})[{seconds + step:.0f}s:{step}s] @ {time.time() + step})"
+        assert prometheus.query(f'{marked} and on (outcome) regency_app_rollouts_total{{outcome="succeeded"}}'), step
+
+
 def draw(pictures: str, seconds: float) -> None:
     command = [f"{CHECKOUT}/grafana/draw", f"--prometheus=http://{prometheus.ADDRESS}", f"--last={seconds:.0f}s"]
     for cluster, dashboard, *variables in [
@@ -157,6 +172,7 @@ def main(program: str, pictures: str = "") -> None:
         # A missed due time is listed for an hour, unless the schedule is disabled.
         in_east.request("PUT", "/regency/jobs", backup_job("true", is_enabled=False))
         await_all(notifications, "resolved", 12, mended_at)
+        check_rollout_is_annotated(time.monotonic() - mended_at)
         sent = sorted({it.labels["alertname"] for it in notifications})
         print(f"each fault has reached its owner, and none was resolved early; sent: {', '.join(sent)}")
         if pictures:
