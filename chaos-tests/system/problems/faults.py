@@ -23,7 +23,7 @@ def apply(cluster: ProblemCluster, app: str, command: str, agent: str, *flags: s
 
 def crash(view: View) -> None:
     """An app exits at once."""
-    failing = view.expect("service-failing", "/crash", "app /crash keeps failing")
+    failing = view.expect("service-failing", "/crash", "app /crash (?:keeps|kept) failing")
     down = view.expect("service-down", "/crash", "app /crash has no instance that serves")
     apply(view.cluster, "/crash", "echo no configuration >&2; exit 3", "a1.example", "--detach")
     view.shows(failing)
@@ -39,7 +39,7 @@ def crash(view: View) -> None:
 
 def flapping(view: View) -> None:
     """An app exits every 20 s."""
-    failing = view.expect("service-failing", "/flapping", "app /flapping keeps failing")
+    failing = view.expect("service-failing", "/flapping", "app /flapping (?:keeps|kept) failing")
     apply(view.cluster, "/flapping", "echo leaking; sleep 20; exit 4", "a1.example")
     view.shows(failing)
     assert "leaking" in view.first_look(failing)

@@ -9,7 +9,7 @@ from typing import Optional
 from harness import CHECKOUT, prometheus
 from harness.prometheus import Labels
 from harness.wait import eventually
-from monitoring import RUNBOOKS
+from monitoring import RUNBOOKS, SPEED
 from problem_cluster import PROBLEM_SECONDS_MAX, ProblemCluster
 
 # As deploy/runbooks/README.md promises.
@@ -135,6 +135,7 @@ class View:
 
         eventually(is_not_listed, 90)
         self.say(f"over:   no problem {problem.runbook}")
-        eventually(has_no_alert, ALERT_ENDS_WITHIN)
+        delay = 300 // SPEED if "the alert ends five minutes later" in condition else 0
+        eventually(has_no_alert, ALERT_ENDS_WITHIN + delay)
         eventually(has_no_note, 20)
         self.say(f"ended:  {problem.alert}")
