@@ -50,6 +50,14 @@ class Dashboards(unittest.TestCase):
         annotations = [it for dashboard in self.dashboards.values() for it in dashboard["annotations"]["list"]]
         self.assertEqual({window for it in annotations for window in re.findall(r"\[(.*?)\]", it["expr"])}, {"$__rate_interval"})
 
+    def test_a_value_from_a_list_is_not_read_as_a_pattern(self):
+        # Grafana escapes only variables with several values (`interpolateQueryExpr` of @grafana/prometheus), so the
+        # role `*` would be a syntax error.
+        for name, dashboard in self.dashboards.items():
+            listed = {it["name"] for it in dashboard["templating"]["list"] if it["type"] == "query"}
+            patterns = " ".join(re.findall(r'[=!]~\\"(.*?)\\"', json.dumps(dashboard)))
+            self.assertEqual(listed & set(re.findall(r"\$\{?(\w+)", patterns)), set(), name)
+
     def test_runbooks_exist(self):
         named = {problem.runbook for problem in PROBLEMS}
         for _, panel in self.panels():

@@ -9,7 +9,7 @@ MASTER = f'job=~"$master_job", {CLUSTER}'
 AGENT = f'job=~"$agent_job", {CLUSTER}'
 
 # Of one master, in the dashboard that has this variable.
-ONE = f'{MASTER}, instance=~"$instance"'
+ONE = f'{MASTER}, instance="$instance"'
 
 # Whether each master is scraped. Those that were replaced may stay targets; alerts.yml marks them.
 UP = f"(up{{{MASTER}}} unless on (cluster, instance) regency:master:removed)"

@@ -18,15 +18,15 @@ from .panels import (
 from .queries import CLUSTER, age
 
 APP_UID, JOB_UID = "regency-app", "regency-job"
-APP = f'{CLUSTER}, role=~"$role", app=~"$app"'
-JOB = f'{CLUSTER}, role=~"$role", job_id=~"$job_id"'
+APP = f'{CLUSTER}, role="$role", app="$app"'
+JOB = f'{CLUSTER}, role="$role", job_id="$job_id"'
 NOT_RUNNING = "No task was running at a scrape"
 
 
 def build_app() -> Json:
     variables = [
         query_variable("role", "Role", f"label_values(regency_app_instances{{{CLUSTER}}}, role)"),
-        query_variable("app", "App", f'label_values(regency_app_instances{{{CLUSTER}, role=~"$role"}}, app)'),
+        query_variable("app", "App", f'label_values(regency_app_instances{{{CLUSTER}, role="$role"}}, app)'),
     ]
     rows = [_app_figures(), _app_history(), _usage("app", APP)]
     description = "Whether one app serves, how its instances end, and what they use."
@@ -49,7 +49,7 @@ def build_job() -> Json:
     jobs = "regency_job_last_success_timestamp_seconds"
     variables = [
         query_variable("role", "Role", f"label_values({jobs}{{{CLUSTER}}}, role)"),
-        query_variable("job_id", "Job", f'label_values({jobs}{{{CLUSTER}, role=~"$role"}}, job_id)'),
+        query_variable("job_id", "Job", f'label_values({jobs}{{{CLUSTER}, role="$role"}}, job_id)'),
     ]
     rows = [_job_figures(), _job_history(), _usage("job", JOB)]
     return dashboard(JOB_UID, "Regency: one job", "How the runs of one job end, and what they use.", rows, variables)

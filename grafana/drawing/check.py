@@ -9,10 +9,10 @@ from .prometheus import QueryError
 def check(dashboard, prometheus, values, start, end, step):
     """Two lists of lines: what is wrong, and which panels are empty as they are in a healthy cluster."""
     wrong, empty = [], []
-    values = dashboard.any_value(values) | step_values(step)
+    values = values | step_values(step)
     for panel in dashboard.panels:
         for query in panel.queries:
-            expr = fill_in(query.expr, values)
+            expr = fill_in(dashboard.widened(query.expr), values)
             place = f"{dashboard.path.name}: {panel.title}: query {query.ref}"
             try:
                 # Over the whole time, also those that a panel asks for now only.

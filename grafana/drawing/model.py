@@ -68,9 +68,12 @@ class Dashboard:
                 values[name] = _first_value(variable, values, prometheus, start, end)
         return values
 
-    def any_value(self, values):
-        """The same, but what Prometheus knows several of stands for all of them."""
-        return values | {variable["name"]: ".+" for variable in self.variables if variable["type"] == "query"}
+    def widened(self, expr):
+        """A query in which each variable that is chosen from a list stands for all its values."""
+        for variable in self.variables:
+            if variable["type"] == "query":
+                expr = expr.replace(f'="${variable["name"]}"', '=~".+"')
+        return expr
 
 
 def events(annotation, prometheus, values, start, end, step):
