@@ -6,6 +6,8 @@
 #![allow(clippy::print_stdout, reason = "printing figures is what it is for")]
 
 mod cluster;
+mod comparison;
+mod cost;
 mod failover;
 mod fleet;
 mod isolation;
@@ -19,6 +21,7 @@ mod services;
 mod simulated_agent;
 mod stats;
 mod task_failover;
+mod testbed;
 mod tls;
 
 use clap::{Parser, Subcommand};
@@ -50,7 +53,9 @@ enum Command {
     /// Measure the cost of the web pages in a cluster with many tasks.
     Pages(pages::Flags),
     /// Measure what launches, waiting work and registrations cost as the cluster grows, beside another release.
-    Placement(placement::Flags),
+    Placement(comparison::Flags<placement::Scenario>),
+    /// Measure what a launch, an instance and a job cost the leader, beside another release.
+    Cost(comparison::Flags<cost::Scenario>),
     /// Measure the load that a thousand services on simulated agents put on the leader.
     Services(services::Flags),
     /// Measure failovers and commits with and without TLS, authentication and ACLs.
@@ -69,7 +74,8 @@ async fn main() -> anyhow::Result<()> {
         Command::Scrape(flags) => scrape::run(flags).await,
         Command::Isolation(flags) => isolation::run(flags).await,
         Command::Pages(flags) => pages::run(flags).await,
-        Command::Placement(flags) => raft::until_stopped(placement::run(flags)).await,
+        Command::Placement(flags) => raft::until_stopped(comparison::run(flags)).await,
+        Command::Cost(flags) => raft::until_stopped(comparison::run(flags)).await,
         Command::Services(flags) => services::run(flags).await,
         Command::Tls(flags) => tls::run(flags).await,
         Command::Raft(command) => raft::run(command).await,

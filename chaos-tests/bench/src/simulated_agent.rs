@@ -39,6 +39,7 @@ pub(crate) struct AgentCounts {
     /// Established attachments that ended.
     pub(crate) detached: AtomicU64,
     pub(crate) launches: AtomicU64,
+    pub(crate) acknowledgements: AtomicU64,
 }
 
 pub(crate) struct SimulatedAgent {

@@ -50,6 +50,14 @@ fn a_task_runs_that_a_follower_receives_while_the_leader_is_frozen() {
 }
 
 #[test]
+fn each_scenario_of_costs_has_its_measurements() {
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_regency-bench"));
+    bench.args(["cost", "launch", "instance", "job", "--shrink=200"]);
+    let stdout = successful_output(bench);
+    assert_eq!(stdout.matches("wake-ups").count(), 3, "{stdout}");
+}
+
+#[test]
 fn each_instance_of_many_apps_is_launched_once_on_simulated_agents() {
     let mut bench = Command::new(env!("CARGO_BIN_EXE_regency-bench"));
     bench.args(["placement", "instances", "--shrink=200"]);

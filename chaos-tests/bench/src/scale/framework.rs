@@ -10,7 +10,7 @@ use regency_client::{Acknowledge, CallError, ContentType, Event, Events, Framewo
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) const ROLE: &str = "bench";
-pub(super) const TASK_CPUS: f64 = 0.5;
+pub(crate) const TASK_CPUS: f64 = 0.5;
 /// Calls in flight, of each kind.
 const ACCEPTS_MAX: usize = 32;
 const OTHER_CALLS_MAX: usize = 64;
@@ -51,8 +51,8 @@ impl Observations {
 }
 
 #[derive(Clone)]
-pub(super) struct Scheduler {
-    pub(super) framework: Framework,
+pub(crate) struct Scheduler {
+    pub(crate) framework: Framework,
     observed: Arc<Mutex<Observations>>,
     tasks_per_agent: u32,
     under_way: Arc<Semaphore>,
@@ -72,7 +72,7 @@ struct Launches {
 }
 
 impl Scheduler {
-    pub(super) fn start(masters: Vec<String>, tasks_per_agent: u32) -> anyhow::Result<Self> {
+    pub(crate) fn start(masters: Vec<String>, tasks_per_agent: u32) -> anyhow::Result<Self> {
         let (framework, events) = Framework::builder("regency-bench")
             .masters(masters)
             .role(ROLE)

@@ -5,7 +5,7 @@
 //! death fails the run.
 #![allow(clippy::print_stderr, reason = "progress goes there")]
 
-mod framework;
+pub(crate) mod framework;
 mod report;
 mod throttle;
 

@@ -96,6 +96,10 @@ impl Tasks {
                 self.command_seq = numbered.command_seq;
                 let is_launch = matches!(numbered.command, Some(Command::Launch(_)));
                 counts.launches.fetch_add(is_launch.into(), Relaxed);
+                let is_acknowledgement = matches!(numbered.command, Some(Command::Acknowledge(_)));
+                counts
+                    .acknowledgements
+                    .fetch_add(is_acknowledgement.into(), Relaxed);
                 let key = self.apply(numbered.command)?;
                 self.report(&key);
             }

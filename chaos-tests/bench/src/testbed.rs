@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use nix::sys::signal::Signal;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -15,22 +16,30 @@ use crate::leader::Leader;
 use crate::raft::{cpu_of, table};
 use crate::simulated_agent::AgentCounts;
 
-pub(super) const AGENT_CPUS: f64 = 4.0;
+pub(crate) const AGENT_CPUS: f64 = 4.0;
 const PATIENCE: Duration = Duration::from_secs(1800);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) struct Testbed {
+pub(crate) struct Testbed {
     cluster: Cluster,
     fleet: Fleet,
-    pub(super) leader: Leader,
+    pub(crate) leader: Leader,
     /// From the start of all agents until the last was attached.
-    pub(super) registration: Duration,
+    pub(crate) registration: Duration,
     term: u64,
 }
 
 impl Testbed {
-    pub(super) async fn start(program: &Path, n_agents: u32) -> anyhow::Result<Self> {
+    pub(crate) async fn start(program: &Path, n_agents: u32) -> anyhow::Result<Self> {
+        Self::start_with_cpus(program, n_agents, AGENT_CPUS).await
+    }
+
+    pub(crate) async fn start_with_cpus(
+        program: &Path,
+        n_agents: u32,
+        cpus: f64,
+    ) -> anyhow::Result<Self> {
         let per_connection = fleet::agents_per_connection(n_agents, 1)?;
         let args = [
             "--agents=0",
@@ -49,7 +58,7 @@ impl Testbed {
         let ports = fleet::agent_ports(&leader.get("/regency/status").await?)?;
         let began = Instant::now();
         let mut testbed = Self {
-            fleet: Fleet::start(&ports, n_agents, AGENT_CPUS, per_connection)?,
+            fleet: Fleet::start(&ports, n_agents, cpus, per_connection)?,
             cluster,
             leader,
             registration: Duration::ZERO,
@@ -63,7 +72,7 @@ impl Testbed {
     }
 
     /// Fails if the figures are not those of one leader.
-    pub(super) async fn stop(self) -> anyhow::Result<()> {
+    pub(crate) async fn stop(self) -> anyhow::Result<()> {
         let status = self.leader.get("/regency/status").await?;
         drop(self.fleet);
         self.cluster.stop().await?;
@@ -71,12 +80,34 @@ impl Testbed {
         Ok(())
     }
 
-    pub(super) fn n_launches(&self) -> u64 {
+    pub(crate) fn n_launches(&self) -> u64 {
         self.fleet.counts.launches.load(Relaxed)
     }
 
-    pub(super) async fn wait_for_launches(&mut self, wanted: u64) -> anyhow::Result<()> {
+    pub(crate) async fn wait_for_launches(&mut self, wanted: u64) -> anyhow::Result<()> {
         self.wait_for("launches", wanted, |it| &it.launches).await
+    }
+
+    pub(crate) async fn wait_for_acknowledgements(&mut self, wanted: u64) -> anyhow::Result<()> {
+        self.wait_for("acknowledgements", wanted, |it| &it.acknowledgements)
+            .await
+    }
+
+    /// Kills the leader, and returns the time until all agents are attached to the next one.
+    pub(crate) async fn fail_over(mut self) -> anyhow::Result<Duration> {
+        let (leader, _) = self.cluster.whole().await?;
+        let n_agents = self.fleet.counts.attached.load(Relaxed);
+        let n_detached = self.fleet.counts.detached.load(Relaxed);
+        let began = Instant::now();
+        self.cluster.signal(leader, Signal::SIGKILL)?;
+        self.wait_for("departures", n_detached + n_agents, |it| &it.detached)
+            .await?;
+        self.wait_for("returns", n_agents, |it| &it.attached)
+            .await?;
+        let took = began.elapsed();
+        drop(self.fleet);
+        self.cluster.stop().await?;
+        Ok(took)
     }
 
     async fn wait_for(
@@ -105,12 +136,12 @@ impl Testbed {
         }
     }
 
-    pub(super) fn leader_cpu_ms(&self) -> anyhow::Result<f64> {
+    pub(crate) fn leader_cpu_ms(&self) -> anyhow::Result<f64> {
         Ok(cpu_of(&self.leader.pid.to_string())?.as_secs_f64() * 1000.0)
     }
 
     /// Creates apps with one request.
-    pub(super) async fn create_apps(
+    pub(crate) async fn create_apps(
         &self,
         group: &str,
         n_apps: u32,
@@ -131,12 +162,12 @@ impl Testbed {
             .map(drop)
     }
 
-    pub(super) async fn define_job(&self, id: &str, cpus: f64, mem: u32) -> anyhow::Result<()> {
+    pub(crate) async fn define_job(&self, id: &str, cpus: f64, mem: u32) -> anyhow::Result<()> {
         let job = json!({"id": id, "run": {"cmd": "true", "cpus": cpus, "mem": mem, "disk": 0}});
         self.leader.post("/v1/jobs", &job).await.map(drop)
     }
 
-    pub(super) async fn submit(&self, job: &str) -> anyhow::Result<()> {
+    pub(crate) async fn submit(&self, job: &str) -> anyhow::Result<()> {
         self.leader
             .post(&format!("/regency/jobs/{job}/runs"), &json!({}))
             .await

@@ -1,4 +1,5 @@
-//! The scenarios of `regency-bench placement`. Each starts its own clusters.
+//! `regency-bench placement`: the costs of launches, waiting work and registrations as the cluster grows.
+//! `docs/benchmarks/placement.md` has the method.
 
 use std::ops::Range;
 use std::path::Path;
@@ -7,8 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::ensure;
 use tokio::time::sleep;
 
-use super::testbed::{AGENT_CPUS, Testbed};
+use crate::comparison::{self, Measurements, with_growth};
 use crate::raft::resident_mib_of;
+use crate::testbed::{AGENT_CPUS, Testbed};
 
 const SMALL_CPUS: f64 = 0.1;
 /// One such task fits an agent, and two do not.
@@ -23,11 +25,8 @@ const LOG_BYTES: &str = "regency_raft_log_live_bytes";
 /// The log measures itself once a second, in 0.3.0 only when it is written (`MEASURE_EVERY` in `raft-store`).
 const LOG_BYTES_LAG: Duration = Duration::from_secs(3);
 
-/// Values by their names.
-type Measurements = Vec<(String, f64)>;
-
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-pub(super) enum Scenario {
+pub(crate) enum Scenario {
     /// The log bytes for one instance, with 200 and with 2,000 agents.
     LogBytes,
     /// The leader's CPU time at rest and for a small run, while up to 500 apps and 3,000 runs fit nowhere.
@@ -38,8 +37,8 @@ pub(super) enum Scenario {
     Registration,
 }
 
-impl Scenario {
-    pub(super) async fn measure(self, program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
+impl comparison::Scenario for Scenario {
+    async fn measure(self, program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
         match self {
             Self::LogBytes => log_bytes(program, shrink).await,
             Self::Waiting => waiting(program, shrink).await,
@@ -47,12 +46,6 @@ impl Scenario {
             Self::Registration => registration(program, shrink).await,
         }
     }
-}
-
-/// Two figures, and the second divided by the first.
-fn with_growth(mut pair: Measurements) -> Measurements {
-    pair.push(("  growth".to_owned(), pair[1].1 / pair[0].1));
-    pair
 }
 
 async fn log_bytes(program: &Path, shrink: u32) -> anyhow::Result<Measurements> {

@@ -1,23 +1,33 @@
-//! `regency-bench placement`: the costs of launches, waiting work and registrations as the cluster grows, beside
-//! another release. `docs/benchmarks/placement.md` has the method.
-
-mod scenarios;
-mod testbed;
+//! The runner of benchmarks whose scenarios start their own clusters, in turn with another release.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::fmt::Debug;
+use std::path::{Path, PathBuf};
 
-use clap::ValueEnum as _;
+use clap::ValueEnum;
 
-use self::scenarios::Scenario;
 use crate::raft::latency::median;
 use crate::raft::table;
 
+/// Values by their names.
+pub(crate) type Measurements = Vec<(String, f64)>;
+
+pub(crate) trait Scenario: ValueEnum + Debug + Copy + Send + Sync + 'static {
+    /// Runs once, with its numbers of agents, apps and runs divided by `shrink`.
+    async fn measure(self, program: &Path, shrink: u32) -> anyhow::Result<Measurements>;
+}
+
+/// Two figures, and the second divided by the first.
+pub(crate) fn with_growth(mut pair: Measurements) -> Measurements {
+    pair.push(("  growth".to_owned(), pair[1].1 / pair[0].1));
+    pair
+}
+
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct Flags {
+pub(crate) struct Flags<S: Scenario> {
     /// Scenarios to run. Defaults to all.
-    scenarios: Vec<Scenario>,
+    scenarios: Vec<S>,
 
     /// The `regency` binary to measure. Defaults to the one built next to this program.
     #[arg(long, value_name = "FILE")]
@@ -36,12 +46,12 @@ pub(crate) struct Flags {
     shrink: u32,
 }
 
-pub(crate) async fn run(mut flags: Flags) -> anyhow::Result<()> {
+pub(crate) async fn run<S: Scenario>(mut flags: Flags<S>) -> anyhow::Result<()> {
     let beside = std::env::current_exe()?.with_file_name("regency");
     let mut programs = vec![(0, flags.regency.unwrap_or(beside))];
     programs.extend(flags.baseline.map(|it| (1, it)));
     if flags.scenarios.is_empty() {
-        flags.scenarios = Scenario::value_variants().to_vec();
+        flags.scenarios = S::value_variants().to_vec();
     }
     let mut table = table::new(&["figure", "measured", "baseline", "ratio"]);
     for scenario in flags.scenarios {
