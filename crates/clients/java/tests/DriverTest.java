@@ -33,6 +33,7 @@ public final class DriverTest {
         test("a call without an answer is sent again before offers are delivered", DriverTest::lostAnswer);
         test("updates are acknowledged after the callback, and name their agent", DriverTest::updates);
         test("whoever acknowledges itself is not helped", DriverTest::explicitAcknowledgements);
+        test("acknowledgements overlap, and the next call waits for all", DriverTest::overlappingAcknowledgements);
         test("a call that is refused is the end of its tasks, and gives the offers back", DriverTest::refusedCall);
         test("a follower redirects, and what breaks does not matter", DriverTest::redirect);
         test("frozen masters are left for a newer leader of the same cluster", DriverTest::frozenMasters);
@@ -186,6 +187,26 @@ public final class DriverTest {
         byte[] status = update("t-1", TaskState.TASK_RUNNING, true).getUpdate().getStatus().toByteArray();
         begun.driver.acknowledgeStatusUpdate(Protos.TaskStatus.parseFrom(status));
         begun.master.next(Call.Type.ACKNOWLEDGE).accepted();
+        begun.end();
+    }
+
+    private static void overlappingAcknowledgements() throws Exception {
+        Begun begun = new Begun(false);
+        begun.driver.reviveOffers();
+        FakeMaster.Request earlier = begun.master.next(Call.Type.REVIVE);
+        for (String task : Arrays.asList("t-1", "t-2")) {
+            byte[] status = update(task, TaskState.TASK_FINISHED, true).getUpdate().getStatus().toByteArray();
+            begun.driver.acknowledgeStatusUpdate(Protos.TaskStatus.parseFrom(status));
+        }
+        begun.driver.launchTasks(ids("o-1"), task("t-1"));
+        earlier.accepted();
+        FakeMaster.Request failing = begun.master.next(Call.Type.ACKNOWLEDGE);
+        begun.master.next(Call.Type.ACKNOWLEDGE).accepted();
+        failing.answer("503 Service Unavailable", "no quorum");
+        FakeMaster.Request again = begun.master.next(Call.Type.ACKNOWLEDGE);
+        check(again.call, failing.call);
+        again.accepted();
+        begun.master.next(Call.Type.ACCEPT).accepted();
         begun.end();
     }
 

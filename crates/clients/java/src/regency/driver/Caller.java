@@ -1,10 +1,13 @@
 package regency.driver;
 
 import java.io.IOException;
+import java.util.ArrayDeque;
+import java.util.Deque;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 
-/** Sends the calls of a framework in their order, each until it is answered. */
+/** Sends the calls of a framework in their order, each until it is answered. Consecutive acknowledgements overlap. */
 final class Caller implements Runnable {
     static final String PATH = "/api/v1/scheduler";
     private static final Http.Patience ANSWER_PATIENCE = Http.Patience.of(5_000);
@@ -29,7 +32,7 @@ final class Caller implements Runnable {
     public void run() {
         try {
             for (Live live = session.awaitCall(); live != null; live = session.awaitCall()) {
-                send(live, session.firstWaiting());
+                send(live, session.nextCalls());
             }
         } catch (InterruptedException e) {
             Log.LOG.warning("interrupted; calls that are not answered yet are lost");
@@ -39,42 +42,52 @@ final class Caller implements Runnable {
         }
     }
 
-    private void send(Live live, Call call) throws InterruptedException {
-        String reason;
+    private void send(Live live, List<Call> calls) throws InterruptedException {
+        Map<String, String> all = new HashMap<>(headers);
+        all.put("Mesos-Stream-Id", live.streamId);
+        Deque<Http> awaited = new ArrayDeque<>();
+        String reason = null;
         try {
-            Map<String, String> all = new HashMap<>(headers);
-            all.put("Mesos-Stream-Id", live.streamId);
-            Http http = live.calls(ANSWER_PATIENCE);
-            Http.Answer answer;
-            String text;
-            try {
-                answer = http.request("POST", PATH, all, call.encode(live.frameworkId));
-                text = answer.text();
-            } catch (IOException e) {
-                // An answer that comes late must not be taken for that of the next call.
-                http.close();
-                throw e;
+            for (Call call : calls) {
+                awaited.add(live.calls(awaited.size(), ANSWER_PATIENCE));
+                awaited.getLast().send("POST", PATH, all, call.encode(live.frameworkId));
             }
-            if (answer.status == OK || answer.status == ACCEPTED) {
-                call.accepted.run();
-                session.answered();
-                backoff.reset();
-                return;
-            }
-            reason = answer.status + " " + text;
-            if (answer.status == FORBIDDEN && text.contains(NOT_SUBSCRIBED)) {
-                live.close();
-            } else if (answer.status >= 400 && answer.status < 500 && session.isLive(live)) {
-                session.answered();
-                backoff.reset();
-                callbacks.refused(call, "master " + live.address + " refused " + call.type + ": " + reason);
-                return;
+            for (Call call : calls) {
+                Http.Answer answer = awaited.element().answer();
+                String text = answer.text();
+                awaited.remove();
+                if (!settle(live, call, answer.status, text)) {
+                    reason = answer.status + " " + text;
+                }
             }
         } catch (IOException e) {
+            // An answer that comes late must not be taken for that of the next call.
+            awaited.forEach(Http::close);
             reason = Failures.reason(e);
         }
+        if (reason == null) {
+            backoff.reset();
+            return;
+        }
         // It does not lead any more, has no quorum, or the answer was lost: masters recognise a call that they know.
-        Log.LOG.fine("sending " + call.type + " to " + live.address + " again: " + reason);
+        Log.LOG.fine("sending " + calls.get(0).type + " to " + live.address + " again: " + reason);
         session.pause(live, backoff.next());
+    }
+
+    /** Acts on an answer; false if the call must be sent again. */
+    private boolean settle(Live live, Call call, int status, String text) {
+        if (status == OK || status == ACCEPTED) {
+            call.accepted.run();
+            session.answered(call);
+            return true;
+        }
+        if (status == FORBIDDEN && text.contains(NOT_SUBSCRIBED)) {
+            live.close();
+        } else if (status >= 400 && status < 500 && session.isLive(live)) {
+            session.answered(call);
+            callbacks.refused(call, "master " + live.address + " refused " + call.type + ": " + status + " " + text);
+            return true;
+        }
+        return false;
     }
 }

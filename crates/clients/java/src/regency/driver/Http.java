@@ -96,6 +96,12 @@ final class Http implements Closeable {
 
     /** Sends a request. Its answer must be read to the end before the next one. */
     Answer request(String method, String path, Map<String, String> headers, byte[] body) throws IOException {
+        send(method, path, headers, body);
+        return answer();
+    }
+
+    /** The first half of {@link #request}, for requests on several connections at once. */
+    void send(String method, String path, Map<String, String> headers, byte[] body) throws IOException {
         StringBuilder head = new StringBuilder()
                 .append(method).append(' ').append(path).append(" HTTP/1.1\r\n")
                 .append("Host: ").append(address).append("\r\n")
@@ -109,6 +115,10 @@ final class Http implements Closeable {
         request.write(head.toString().getBytes(StandardCharsets.ISO_8859_1));
         request.write(body);
         request.writeTo(out);
+    }
+
+    /** The second half of {@link #request}. */
+    Answer answer() throws IOException {
         return new Answer();
     }
 

@@ -17,7 +17,7 @@ final class Live implements Closeable {
     private final Http events;
     private final SocketGroup sockets = new SocketGroup();
     /** Used only by the thread that sends calls. */
-    private Http calls;
+    private final Http[] calls = new Http[Session.OVERLAPPING_CALLS_MAX];
 
     Live(String address, String streamId, byte[] frameworkId, long callsBefore, Http events) {
         this.address = address;
@@ -27,12 +27,12 @@ final class Live implements Closeable {
         this.events = events;
     }
 
-    /** The connection for calls; opened when there is none. */
-    Http calls(Http.Patience patience) throws IOException {
-        if (calls == null || calls.isClosed()) {
-            calls = events.another(patience, sockets.create());
+    /** One of the connections for calls; opened when there is none. */
+    Http calls(int number, Http.Patience patience) throws IOException {
+        if (calls[number] == null || calls[number].isClosed()) {
+            calls[number] = events.another(patience, sockets.create());
         }
-        return calls;
+        return calls[number];
     }
 
     /** Ends what is read and sent; whoever does it gets an {@link IOException}. */

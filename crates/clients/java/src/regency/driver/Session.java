@@ -2,6 +2,7 @@ package regency.driver;
 
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.Deque;
 import java.util.List;
 import java.util.Map;
@@ -11,6 +12,8 @@ import java.util.function.Function;
 
 /** What the threads of a driver share: the subscription, and the calls that are not answered yet. */
 final class Session {
+    /** Acknowledgements that are sent together, so that the masters commit them together. */
+    static final int OVERLAPPING_CALLS_MAX = 16;
     /** How long a driver that was stopped goes on, so that the masters learn of its last calls. */
     private static final long STOP_MS = 10_000;
     /** How many offers are remembered as used. More can hardly be outstanding when a subscription is lost. */
@@ -107,14 +110,21 @@ final class Session {
         }
     }
 
-    /** The oldest call without an answer. */
-    synchronized Call firstWaiting() {
-        return waiting.element();
+    /** The oldest call without an answer, or the acknowledgements that are next. Those do not depend on each other. */
+    synchronized List<Call> nextCalls() {
+        List<Call> calls = new ArrayList<>();
+        for (Call call : waiting) {
+            if (call.type != Call.Type.ACKNOWLEDGE || calls.size() == OVERLAPPING_CALLS_MAX) {
+                break;
+            }
+            calls.add(call);
+        }
+        return calls.isEmpty() ? Collections.singletonList(waiting.element()) : calls;
     }
 
-    /** The first call has its answer. */
-    synchronized void answered() {
-        waiting.remove();
+    /** One of {@link #nextCalls} has its answer. */
+    synchronized void answered(Call call) {
+        waiting.remove(call);
         callsAnswered++;
         notifyAll();
     }
