@@ -81,6 +81,7 @@ pub(super) fn on_master_message(
             ping_timeout,
             last_contact_ms: cx.now_ms,
             sent_report_seq: applied_report_seq,
+            reports_held_until_ms: None,
             in_flight: ReportsInFlight::default(),
         };
         return complete_handshake(core, attachment, agent_id, adoption, cx);

@@ -11,6 +11,9 @@ pub(super) const IN_FLIGHT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Most messages of reports in flight.
 pub(super) const IN_FLIGHT_MESSAGES_MAX: usize = 64;
 
+/// The longest delay of a report that brings no new update and no end.
+pub(super) const REPORT_HOLD_MS: u64 = 100;
+
 /// A leader's *proof* that it still leads is its last acknowledgement by a quorum of masters, and its pings carry the
 /// age of that proof. The agent disconnects if the proof is older than this many ping intervals.
 const PROOF_INTERVALS_MAX: u64 = 2;
@@ -41,6 +44,8 @@ pub(super) struct Attachment {
     pub(super) last_contact_ms: u64,
     /// Reports at or below were sent on this stream.
     pub(super) sent_report_seq: u64,
+    /// Until this time the unsent reports are held back, since none of them is urgent; see `reports`.
+    pub(super) reports_held_until_ms: Option<u64>,
     /// Reports in flight.
     pub(super) in_flight: ReportsInFlight,
 }

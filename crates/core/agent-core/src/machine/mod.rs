@@ -141,9 +141,19 @@ impl Core {
             .values()
             .map(|deadline| deadline.at_ms)
             .min();
-        [leader_timeout_ms, sigkill_ms, time_limit_ms, subscription]
-            .into_iter()
-            .flatten()
-            .min()
+        let reports_ms = self
+            .connection
+            .attached()
+            .and_then(|it| it.reports_held_until_ms);
+        [
+            leader_timeout_ms,
+            sigkill_ms,
+            time_limit_ms,
+            subscription,
+            reports_ms,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }

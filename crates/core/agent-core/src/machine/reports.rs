@@ -3,6 +3,9 @@
 //! A *report* has a task's newest state and its oldest status update that the framework has not acknowledged.
 //! Reports and the exits of executors are numbered by `report_seq`. They are *in flight* from being sent until the
 //! masters have committed them. A task or executor whose framework is gone is not reported.
+//!
+//! A report that would only repeat the oldest update, with a newer state of a living task, is *held back* briefly. The
+//! acknowledgement mostly comes first, and one report then has both that state and the next update.
 
 use bytes::Bytes;
 use regency_types::BATCH_BYTES_MAX;
@@ -75,7 +78,12 @@ pub(super) fn task_report(core: &Core, id: &LaunchId, report_seq: u64) -> Option
 
 /// Sends the reports that were not sent yet, as far as flow control allows.
 pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
-    let Some(attached) = core.connection.attached() else {
+    if let Some(attached) = core.connection.attached_mut() {
+        let held_until_ms = &mut attached.reports_held_until_ms;
+        held_until_ms.take_if(|until_ms| *until_ms <= cx.now_ms);
+    }
+    let attached = core.connection.attached();
+    let Some(attached) = attached.filter(|it| it.reports_held_until_ms.is_none()) else {
         return;
     };
     let stream = attached.stream;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use regency_types::{Generation, TaskState};
 
-use super::connection::Connection;
+use super::connection::{Connection, REPORT_HOLD_MS};
 use super::timing::{HealthCheckState, KillTimer, SubscriptionDeadline, Timing};
 use super::update_draft::UpdateDraft;
 use crate::durable::{DurableState, Record, Task, TaskPhase};
@@ -175,7 +175,7 @@ impl Core {
             // Only an update that an executor has sent comes with an encoded `TaskStatus`. The agent makes this one.
             status: Bytes::new(),
         };
-        let report_seq = self.assign_report_seq(id);
+        let report_seq = self.assign_report_seq_for_update(id, update.state, cx);
         let id = id.clone();
         self.record(
             Record::Updated {
@@ -187,12 +187,41 @@ impl Core {
         );
     }
 
+    /// As [`Self::assign_report_seq`], for a new update of a task. Its report is held back if the task goes on, and an
+    /// earlier update awaits its acknowledgement.
+    pub(super) fn assign_report_seq_for_update(
+        &mut self,
+        id: &LaunchId,
+        state: TaskState,
+        cx: &Cx<'_>,
+    ) -> u64 {
+        let task = self.durable.tasks.get(id);
+        let may_wait = !state.is_terminal() && task.is_some_and(|it| !it.updates.is_empty());
+        let held_until_ms = self
+            .connection
+            .attached()
+            .filter(|_| may_wait)
+            .and_then(|attached| {
+                let is_all_sent = attached.sent_report_seq >= self.durable.report_seq;
+                let from_now = is_all_sent.then_some(cx.now_ms.saturating_add(REPORT_HOLD_MS));
+                attached.reports_held_until_ms.or(from_now)
+            });
+        let report_seq = self.assign_report_seq(id);
+        if let Some(attached) = self.connection.attached_mut() {
+            attached.reports_held_until_ms = held_until_ms;
+        }
+        report_seq
+    }
+
     /// Assigns the next report number to `id`, in place of its previous one. The caller records it.
     pub(super) fn assign_report_seq(&mut self, id: &LaunchId) -> u64 {
         if let Some(task) = self.durable.tasks.get(id) {
             self.reports.remove(&task.report_seq);
         } else if let Some(executor) = self.durable.executors.get(id) {
             self.reports.remove(&executor.report_seq);
+        }
+        if let Some(attached) = self.connection.attached_mut() {
+            attached.reports_held_until_ms = None;
         }
         let report_seq = self.durable.report_seq + 1;
         self.reports.insert(report_seq, id.clone());

@@ -216,7 +216,7 @@ fn append_update(core: &mut Core, instance: &InstanceId, update: ExecutorUpdate,
         status: update.status,
     };
     // `task_seq` numbers the updates of this task, and `report_seq` those that the agent sends to the masters.
-    let report_seq = core.assign_report_seq(&id);
+    let report_seq = core.assign_report_seq_for_update(&id, state, cx);
     core.record(
         Record::Updated {
             id,

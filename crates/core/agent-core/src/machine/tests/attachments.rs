@@ -3,7 +3,7 @@
 use regency_types::{BATCH_BYTES_MAX, ClusterId, DurationMs, NodeId, Term, WallTime};
 
 use super::{FENCE, Fixture, STREAM, attached_at, launch, launch_id};
-use crate::machine::connection::IN_FLIGHT_BYTES_MAX;
+use crate::machine::connection::{IN_FLIGHT_BYTES_MAX, REPORT_HOLD_MS};
 use crate::message::Report;
 use crate::{
     Action, Adoption, AgentMessage, Command, Drain, Exit, Fence, Input, LaunchId, MasterMessage,
@@ -115,6 +115,53 @@ fn bytes_of_its_stream_keep_the_agent_attached_and_are_answered() {
     bench.input(Input::Receiving(crate::StreamNo(STREAM.0 + 1)));
     bench.wait(1);
     assert!(has_disconnected(&mut bench));
+}
+
+/// For each report that was sent: the states of its update and of its task.
+fn take_reported_states(bench: &mut Fixture) -> Vec<(&'static str, &'static str)> {
+    let reports = bench
+        .take_sent()
+        .into_iter()
+        .flat_map(|message| match message {
+            AgentMessage::Reports { reports, .. } => reports,
+            _ => Vec::new(),
+        });
+    reports
+        .map(|it| {
+            let update = it.oldest_unacknowledged_update.expect("an update");
+            (update.state.name(), it.latest_state.name())
+        })
+        .collect()
+}
+
+#[test]
+fn a_report_without_a_new_update_waits_briefly_for_the_acknowledgement() {
+    let started = || {
+        let mut bench = Fixture::attached();
+        let id = bench.running_as("t", launch);
+        let reported = take_reported_states(&mut bench);
+        assert_eq!(reported, [("TASK_STARTING", "TASK_STARTING")]);
+        (bench, id)
+    };
+
+    let (mut bench, id) = started();
+    let uuid = bench.core.durable().tasks[&id].updates[0].uuid;
+    bench.command(Command::Acknowledge { id, uuid });
+    let reported = take_reported_states(&mut bench);
+    assert_eq!(reported, [("TASK_RUNNING", "TASK_RUNNING")]);
+
+    let (mut bench, _) = started();
+    let due_ms = bench.core.next_tick_ms().expect("a deadline");
+    assert_eq!(due_ms, bench.now_ms + REPORT_HOLD_MS);
+    bench.wait(REPORT_HOLD_MS);
+    let reported = take_reported_states(&mut bench);
+    assert_eq!(reported, [("TASK_STARTING", "TASK_RUNNING")]);
+
+    // An end frees resources, so it never waits.
+    let (mut bench, id) = started();
+    bench.input(Input::Ended(id, Exit::Exited(0), None));
+    let reported = take_reported_states(&mut bench);
+    assert_eq!(reported, [("TASK_STARTING", "TASK_FINISHED")]);
 }
 
 #[test]

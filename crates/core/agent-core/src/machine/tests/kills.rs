@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use regency_types::{BootId, DurationMs};
 
 use super::{FENCE, Fixture, framework, launch, launch_id};
+use crate::machine::connection::REPORT_HOLD_MS;
 use crate::{
     Action, Command, Core, Exit, Input, LaunchId, MasterMessage, Reason, RecoveredProcess, Timing,
 };
@@ -156,6 +157,7 @@ fn tasks_that_end_with_their_framework_or_agent_have_the_grace_of_their_own_poli
             for restart in [false, true] {
                 let mut bench = Fixture::attached();
                 let id = bench.running_as("t", |id| launch_with(id, own));
+                bench.wait(REPORT_HOLD_MS);
                 bench.take_local_actions();
                 end(&mut bench);
                 if restart {
