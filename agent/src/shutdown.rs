@@ -128,7 +128,7 @@ fn supervised_container(
     let command_line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let is_check = command_line
         .split(|byte| *byte == 0)
-        .any(|word| word == CHECK_FLAG.as_bytes());
+        .any(|word| word.trim_ascii_end() == CHECK_FLAG.as_bytes());
     let container = environment.get(CONTAINER)?.to_owned();
     (is_ours && !is_check).then_some(container)
 }

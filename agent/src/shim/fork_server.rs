@@ -1,5 +1,5 @@
-//! The fork server (`task-shim --fork-server`): one idle process per agent from which the shims of tasks are forked.
-//! That saves loading the program for each task, and the shims share its memory.
+//! The fork server (`task-shim --fork-server`): one idle process per agent from which the shims of tasks and checks are
+//! forked. That saves loading the program for each task, and the shims share its memory.
 //!
 //! Its standard input is a socket with the agent's requests, and it ends when that is closed.
 //!

@@ -23,7 +23,7 @@
 //!
 //! * Modes: `task` (a task or an executor), `container` (a nested or standalone container), `docker`, `check` (one
 //!   check command), `read_file` (`--copy` and `--read`, which print a file for the agent as another user).
-//! * `fork_server`: the process from which the shims of tasks are forked.
+//! * `fork_server`: the process from which the shims of tasks and checks are forked.
 //! * `handshake`: the start of all modes. `status_files`: the files that they leave. `oom`: the memory limit.
 //! * `exec_spec`: the input of the second stage. `init`: process 1 of a pid namespace.
 
@@ -80,7 +80,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         return usage();
     };
     let result = match (flag_or_folder.to_str(), operand) {
-        (Some(CHECK_FLAG), None) => check::run(),
+        (Some(flag), None) if flag.trim_end() == CHECK_FLAG => check::run(),
         // `--read` prints only the content. Agents of an earlier release use it after their executable was upgraded.
         (Some(flag @ (COPY_FLAG | READ_FLAG)), Some(path)) => {
             let prints_attributes = flag == COPY_FLAG;

@@ -1,8 +1,5 @@
 //! One attempt of a command, HTTP or TCP check.
 
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
-use std::process::Stdio;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -11,8 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::plan::Probe;
 use super::route::ProbeRoute;
-use crate::containerizer::launcher::{EnvMarkers, LaunchContext, shim_command};
-use crate::shim::protocol::constants::CHECK_FLAG;
+use crate::containerizer::launcher::{LaunchContext, start_check};
 use crate::shim::protocol::exit_file;
 use crate::shim::protocol::spec::CommandSpec;
 
@@ -87,29 +83,20 @@ pub(super) async fn probe(
 /// Runs a command in a shim, a supervising process that kills the command and its descendants when the socket to it
 /// closes. The spec is sent as a line of JSON, and the reply is the exit status.
 async fn run(
-    context: &LaunchContext,
+    context: &Arc<LaunchContext>,
     container: ContainerId,
     spec: &CommandSpec,
 ) -> anyhow::Result<ProbeResult> {
-    let (ours, theirs) = UnixStream::pair().context("no socket")?;
-    ours.set_nonblocking(true)?;
-    let markers = EnvMarkers::for_task(context, container);
-    // The `Command` is dropped after this statement, so only the child holds the other end of the socket.
-    let mut child = tokio::process::Command::from(shim_command(context, &markers))
-        .arg(CHECK_FLAG)
-        .stdin(OwnedFd::from(theirs))
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .with_context(|| format!("cannot start {}", context.shim_program))?;
-    let mut socket = tokio::net::UnixStream::from_std(ours)?;
+    let context = Arc::clone(context);
+    let socket =
+        regency_runtime::spawn_blocking(move || start_check(&context, container)).await??;
+    let mut socket = tokio::net::UnixStream::from_std(socket)?;
     let mut line = serde_json::to_vec(spec)?;
     line.push(b'\n');
     socket.write_all(&line).await?;
     let mut answer = String::new();
     let mut socket = socket.take(ANSWER_BYTES_MAX);
     socket.read_to_string(&mut answer).await?;
-    child.wait().await?;
     match exit_file::parse(&answer) {
         Some(Exit::Exited(status)) => Ok(ProbeResult::Exited(status)),
         Some(exit) => anyhow::bail!("{}", exit.message()),

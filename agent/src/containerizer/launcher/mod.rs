@@ -28,5 +28,5 @@ pub(crate) use fork_server::ForkServer;
 pub(crate) use markers::EnvMarkers;
 pub(crate) use program::ShimProgram;
 pub(crate) use shim::{RecoveredShim, Shim, ShimSocket};
-pub(crate) use start::{PreparedShim, START_TIMEOUT, shim_command, start};
+pub(crate) use start::{PreparedShim, START_TIMEOUT, start, start_check};
 pub(crate) use unwritten_files::UnwrittenFiles;

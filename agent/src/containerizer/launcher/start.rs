@@ -4,8 +4,8 @@
 //! on a socket. The shim replies `ready`, and starts the command only on the later message `go`.
 //!
 //! A command-line flag, `ShimSpec::FLAG`, tells the shim which kind of spec to expect. The default kind, the plain
-//! command of a task or executor, has no flag. Shims of that kind are forked by a helper process, the *fork server*.
-//! The agent spawns all others itself.
+//! command of a task or executor, has no flag. Shims of that kind and of checks are forked by a helper process, the
+//! *fork server*. The agent spawns all others itself.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -16,7 +16,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
-use regency_agent_core::ProcessRef;
+use regency_agent_core::{ContainerId, ProcessRef};
 use rustix::process::Signal;
 use tokio::process::Child;
 
@@ -30,7 +30,7 @@ use crate::os::process::PATH_DEFAULT;
 use crate::os::process::{PidFd, start_ticks};
 use crate::shim::protocol::confinement::Confinement;
 use crate::shim::protocol::constants::{
-    LOG_FILE, LOG_FORMAT, READY, SHIM_MARK, TOKEN_REQUIRED_FILE, WAITING_FILE,
+    CHECK_FLAG, LOG_FILE, LOG_FORMAT, READY, SHIM_MARK, TOKEN_REQUIRED_FILE, WAITING_FILE,
 };
 use crate::shim::protocol::spec::ShimSpec;
 use crate::shim::protocol::{confinement_file, dropped_file, exit_file, limit_file};
@@ -91,7 +91,7 @@ fn ended_at_once() -> io::Error {
 
 /// The command that starts a shim, still without the arguments for its kind of spec and its folder. `markers` are the
 /// environment variables that identify the processes of its container.
-pub(crate) fn shim_command(context: &LaunchContext, markers: &EnvMarkers) -> Command {
+fn shim_command(context: &LaunchContext, markers: &EnvMarkers) -> Command {
     let mut command = context.shim_program.command();
     command
         .env_clear()
@@ -124,13 +124,7 @@ pub(crate) fn start<S: ShimSpec>(
     command.args(S::FLAG).arg(path);
     let uses_fork_server = S::FLAG.is_none();
     let (process, mut socket) = if uses_fork_server {
-        match fork(context, &command, &log) {
-            Ok(forked) => forked,
-            Err(error) => {
-                tracing::warn!(%error, "cannot fork a shim; starting the program instead");
-                spawn(context, command, log)?
-            }
-        }
+        fork_or_spawn(context, command, log)?
     } else {
         spawn(context, command, log)?
     };
@@ -145,6 +139,39 @@ pub(crate) fn start<S: ShimSpec>(
         process,
         socket,
         folder: folder.clone(),
+    })
+}
+
+/// Starts the shim of one check command in a container, and returns the socket to it. Blocks.
+///
+/// # Errors
+/// When it cannot be started.
+pub(crate) fn start_check(
+    context: &LaunchContext,
+    container: ContainerId,
+) -> Result<UnixStream, SetupError> {
+    let folder = ShimFolder::for_task(context, container);
+    // As long as the folder of a task's shim, so that the same fork server can fork both.
+    let folder_bytes = folder.path().as_os_str().len();
+    let mut command = shim_command(context, folder.markers());
+    command.arg(format!("{CHECK_FLAG:folder_bytes$}"));
+    let nowhere = Path::new("/dev/null");
+    let log = File::options().write(true).open(nowhere);
+    let log = log.map_err(SetupError::file("open", nowhere))?;
+    // The shim ends with its socket. If it was spawned, tokio reaps it (`Child` in its module `process`).
+    let (_, socket) = fork_or_spawn(context, command, log)?;
+    socket.set_nonblocking(true).map_err(SetupError::Socket)?;
+    Ok(socket)
+}
+
+fn fork_or_spawn(
+    context: &LaunchContext,
+    command: Command,
+    log: File,
+) -> Result<(ShimProcess, UnixStream), SetupError> {
+    fork(context, &command, &log).or_else(|error| {
+        tracing::warn!(%error, "cannot fork a shim; starting the program instead");
+        spawn(context, command, log)
     })
 }
 
