@@ -46,9 +46,7 @@ impl VipKey {
 /// The published VIPs of all apps.
 pub(crate) fn declared(catalog: &Catalog) -> BTreeMap<VipKey, DeclaredVip> {
     let mut vips: BTreeMap<VipKey, DeclaredVip> = BTreeMap::new();
-    // ACLs restrict only routes, so they make no difference to VIPs.
-    let has_acls = false;
-    for (service, mut publication) in catalog.publications(has_acls) {
+    for (service, mut publication) in catalog.vip_publications() {
         let (role, author) = service.publisher().unwrap_or_default();
         for label in publication.vips {
             let other_ports = publication.other_vip_ports.remove(&label);

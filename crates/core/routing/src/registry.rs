@@ -14,6 +14,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::app::AppRouting;
 use crate::claim::Claim;
+use crate::vip::VipHost;
 
 /// The owner of an app, and so of its names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,6 +159,15 @@ impl NameRegistry {
         following
             .take_while(move |it| it.claim == claim)
             .map(|it| Arc::clone(&it.app))
+    }
+
+    /// The ids of the apps that have a VIP, once for each of its hosts.
+    pub fn vip_claimants(&self) -> impl Iterator<Item = Arc<str>> {
+        let first = Claim::Vip(VipHost::Name(String::new()));
+        let claims = self.app_counts.range(first..).map(|(claim, _)| claim);
+        claims
+            .take_while(|it| matches!(it, Claim::Vip(_)))
+            .flat_map(|it| self.claimants(it.clone()))
     }
 
     /// Whether the name is claimed by several apps that may not share it.

@@ -28,14 +28,22 @@ impl Service {
     /// Returns the orphans of an app that has no definition, and nothing for any other app. Instances from before a
     /// deletion of the app are left out, because that deletion kills them.
     pub(crate) fn orphans(&self) -> impl Iterator<Item = &Instance> {
-        // An unreadable definition still exists, so its instances are not orphans.
-        let is_undefined = self.definition().is_none() && !self.is_unreadable();
-        let instances_if_undefined = is_undefined.then(|| self.instances.values());
+        let instances_if_undefined = self.is_undefined().then(|| self.instances.values());
         instances_if_undefined
             .into_iter()
             .flatten()
             .map(|it| &**it)
-            .filter(|it| it.is_active() && !self.was_deleted_after_version_of(it))
+            .filter(|it| self.is_orphan(it))
+    }
+
+    /// An unreadable definition still exists.
+    fn is_undefined(&self) -> bool {
+        self.definition().is_none() && !self.is_unreadable()
+    }
+
+    /// Whether an instance is one of [`Self::orphans`].
+    pub(crate) fn is_orphan(&self, instance: &Instance) -> bool {
+        self.is_undefined() && instance.is_active() && !self.was_deleted_after_version_of(instance)
     }
 
     /// Whether an app has the role and user of an instance, and could use its volumes.
@@ -51,7 +59,7 @@ impl Service {
     pub(crate) fn conflicting_orphan(&self) -> Option<&Instance> {
         let definition = self.definition()?;
         // A converged app has only up-to-date instances, so the search is skipped.
-        if self.has_converged() {
+        if self.has_converged() || self.has_launched_all_instances(definition) {
             return None;
         }
         let mut instances = self.instances.values().map(|it| &**it);
@@ -60,6 +68,15 @@ impl Service {
                 && !self.is_own_instance(definition, it)
                 && !self.was_deleted_after_version_of(it)
         })
+    }
+
+    /// True only if [`Self::is_own_instance`] holds for all. No instance is older than its configuration, unless a
+    /// restored backup lacks it.
+    fn has_launched_all_instances(&self, definition: &Definition) -> bool {
+        let oldest_config = self.instances.by_config.keys().next();
+        self.volumes.is_empty()
+            && self.instances.n_adopted == 0
+            && oldest_config.is_none_or(|it| *it >= definition.created)
     }
 
     /// Whether the app has launched the instance or taken it over. An instance with volumes belongs to their owner.

@@ -207,6 +207,9 @@ impl Service {
     }
 
     pub(crate) fn volumes_of(&self, task: &TaskId) -> Option<&Arc<VolumeSet>> {
+        if self.volumes.is_empty() {
+            return None;
+        }
         let role = self.definition()?.app.role.clone();
         self.volumes
             .get(&(role, instance_id_of_task(task).to_owned()))

@@ -79,11 +79,11 @@ impl AppChange {
             // The app is deleted, which stops the instances of all versions that are older than the deletion. Any other
             // instances are orphans, such as those of a version that a restored backup lacks. Orphans keep running, so
             // the deletion is done when only they are left.
-            let n_orphans = service
-                .orphans()
-                .filter(|it| it.is_live_and_reachable())
-                .count();
-            return counts.live_and_reachable == n_orphans;
+            let mut live = service
+                .instances
+                .values()
+                .filter(|it| it.is_live_and_reachable());
+            return counts.live_and_reachable == 0 || live.all(|it| service.is_orphan(it));
         };
         let wanted = newest.app.instances as usize;
         // Scaling to zero starts no instance, so it need not wait for a gate.

@@ -174,6 +174,20 @@ impl Catalog {
         services.map(move |it| (&**it, self.publication_in_force(it, has_acls)))
     }
 
+    /// Those of [`Self::publications`] that may have VIPs. ACLs restrict only routes, so they make no difference here.
+    pub fn vip_publications(&self) -> impl Iterator<Item = (&Service, Publication)> {
+        let ids = self
+            .names_in_force()
+            .vip_claimants()
+            .filter_map(|id| PathId::new(&id).ok());
+        let ids = std::collections::BTreeSet::from_iter(ids);
+        let services = ids.into_iter().filter_map(|id| self.service(&id));
+        let has_acls = false;
+        services
+            .filter(|it| it.publisher().is_some())
+            .map(move |it| (it, self.publication_in_force(it, has_acls)))
+    }
+
     /// The claims of all apps as they are published: by old versions, by reported instances, or else by the newest.
     pub(crate) fn names_in_force(&self) -> &NameRegistry {
         self.names_in_force.get_or_init(|| {

@@ -52,7 +52,7 @@ pub(crate) fn next(
         service,
         now,
     };
-    let is_seen_serving = matches!(&event, Event::Observed { is_attached } if before.has_candidate() && step.n_seen_serving(is_attached) > 0);
+    let is_seen_serving = matches!(&event, Event::Observed { is_attached } if before.has_candidate() && step.seen_serving(is_attached).next().is_some());
     let mut candidate = before.candidate.clone();
     match (event, &mut candidate) {
         (Event::Defined(new), _) => return step.define(&new),
@@ -384,9 +384,12 @@ impl Transition<'_> {
     }
 
     /// The instances of the candidate that serve. The status of one whose agent is not attached may be stale.
-    fn n_seen_serving(&self, is_attached: &dyn Fn(&AgentId) -> bool) -> usize {
+    fn seen_serving(
+        &self,
+        is_attached: &dyn Fn(&AgentId) -> bool,
+    ) -> impl Iterator<Item = &Instance> {
         let serving = self.new_instances().filter(|it| it.is_serving());
-        serving.filter(|it| is_attached(&it.task.agent)).count()
+        serving.filter(move |it| is_attached(&it.task.agent))
     }
 
     fn observe(&self, candidate: &mut Candidate, is_attached: &dyn Fn(&AgentId) -> bool) {
@@ -445,7 +448,7 @@ impl Transition<'_> {
             && n_staying > settings.instances as usize;
         let n_wanted = app.n_canaries() as usize;
         let are_serving = n_wanted > 0 && self.service.counts().up_to_date >= n_wanted;
-        let n_confirmed = self.n_seen_serving(is_attached);
+        let n_confirmed = self.seen_serving(is_attached).count();
         let timer = canary.serving_since.zip(settings.promote_after_seconds);
         let is_due = timer.is_some_and(|(since, seconds)| {
             self.now.since(since) >= DurationMs::from_secs(seconds.into())
