@@ -18,6 +18,11 @@ use crate::run::Run;
 use crate::spec::RunSpec;
 use crate::{Definition, RunKey};
 
+/// Clients recognize this prefix as an ordinary short wait.
+const SHORT_WAIT_PREFIX: &str = "waits for an offer";
+/// In a larger cluster, a run that has room on some of this many agents is not tried on the others.
+const SAMPLE_AGENTS: usize = 16;
+
 /// The reason why the planner cannot diagnose a run.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DiagnosisError {
@@ -120,6 +125,10 @@ impl<'a> View<'a> {
     }
 
     fn shortage(&self, run: &Run, definition: &Definition, role: &str) -> String {
+        if let Some(room) = self.room_in_sample(run, definition, role) {
+            let text = room.describe(&|_| false);
+            return format!("{SHORT_WAIT_PREFIX}; at least {text}");
+        }
         let diagnosis = match self.diagnose(&run.key, role) {
             Ok(diagnosis) => diagnosis,
             Err(error) => return error.to_string(),
@@ -139,6 +148,30 @@ impl<'a> View<'a> {
         }
     }
 
+    /// A [`Cause::Room`], if a few agents of a large cluster show that nothing blocks the run.
+    fn room_in_sample(&self, run: &Run, definition: &Definition, role: &str) -> Option<Cause> {
+        let catalog = self.catalog;
+        if catalog.state.n_agents() <= SAMPLE_AGENTS || self.cluster.borrow().is_some() {
+            return None;
+        }
+        let reader = &self.reader;
+        let shape = Shape::for_run(
+            definition
+                .requirements(role, reader.default_roles, reader.region)
+                .ok()?,
+        );
+        let mut sample = Cluster::sample(
+            &catalog.state,
+            &catalog.hosts,
+            reader.conditions,
+            &shape,
+            SAMPLE_AGENTS,
+        )?;
+        let demand = demand(definition, run, reader.now);
+        let cause = sample.diagnose(&shape, &demand, Some(run.priority)).cause;
+        matches!(cause, Cause::Room { .. }).then_some(cause)
+    }
+
     /// Whether any job uses a feature of pools, or any role is configured. Only then does a reason add whether waiting
     /// for other jobs to end would help; otherwise it gives only the cause.
     fn has_pool_settings(&self) -> bool {
@@ -149,8 +182,7 @@ impl<'a> View<'a> {
     pub(super) fn describe_cause(&self, cause: &Cause, spec: &RunSpec) -> String {
         let text = cause.describe(&|rival| self.may_see_rival(rival));
         match *cause {
-            // Clients recognize this prefix as an ordinary short wait.
-            Cause::Room { .. } | Cause::Offered(_) => format!("waits for an offer; {text}"),
+            Cause::Room { .. } | Cause::Offered(_) => format!("{SHORT_WAIT_PREFIX}; {text}"),
             Cause::Guarantees {
                 could_borrow: true, ..
             } => format!("{text}; with 'preemptible' it could borrow them"),

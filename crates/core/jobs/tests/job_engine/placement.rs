@@ -51,3 +51,32 @@ fn a_gang_without_retries_starts_again_after_a_drop_only_if_no_member_has_run() 
         assert_eq!(jobs.runs("gang")[0].launches, n_launches, "{ends:?}");
     }
 }
+
+#[test]
+fn in_a_large_cluster_only_a_run_that_waits_is_tried_on_all_agents() {
+    let last = json!([{"attribute": "hostname", "operator": "IS", "value": "z"}]);
+    let mut jobs = Jobs::new(&[
+        job("small", json!({})),
+        job("large", json!({"cpus": 5})),
+        job("last", json!({"placement": {"constraints": last}})),
+    ]);
+    for number in 0..30 {
+        jobs.cluster.add_host(&format!("b{number}"));
+    }
+    jobs.cluster.add_host("z");
+    let mut reason = |job| {
+        let key = jobs.submit(job);
+        let run = jobs.view().run(&key.job, &key.id).unwrap();
+        run.reason.unwrap()
+    };
+    assert_eq!(
+        reason("small"),
+        "waits for an offer; at least 16 agents have room; launching"
+    );
+    assert_eq!(
+        reason("last"),
+        "waits for an offer; 1 agent has room; launching"
+    );
+    let large = reason("large");
+    assert!(large.contains("32"), "{large}");
+}

@@ -43,6 +43,7 @@ pub(crate) use self::pool::PoolAccount;
 pub use self::pool::PoolName;
 use self::pool::PoolPrecedence;
 use crate::loans::pools_wanted_by_frameworks;
+use crate::shape::Shape;
 
 /// The agents and pools of one state, with the changes that were planned so far.
 #[derive(Debug)]
@@ -115,10 +116,41 @@ impl<'a> Cluster<'a> {
     /// A model without attempts and claims.
     #[must_use]
     pub fn new(state: &'a State, hosts: &'a Hosts, knowledge: LeaderKnowledge<'_>) -> Self {
+        Self::with_nodes(
+            state,
+            Self::nodes(state, hosts, knowledge).collect(),
+            knowledge,
+        )
+    }
+
+    /// A model of only the first `n` agents that may have room for a shape, for a cluster without claims. What fits
+    /// here fits in the whole model: the other agents and the ending tasks only add room.
+    #[must_use]
+    pub fn sample(
+        state: &'a State,
+        hosts: &'a Hosts,
+        knowledge: LeaderKnowledge<'_>,
+        shape: &Shape<'_>,
+        n: usize,
+    ) -> Option<Self> {
+        if state.claims().next().is_some() {
+            return None;
+        }
+        let amounts = shape.amounts_with_new_volumes();
+        let nodes = Self::nodes(state, hosts, knowledge)
+            .filter(|it| it.may_have_room(&amounts, Horizon::Now));
+        Some(Self::with_nodes(state, nodes.take(n).collect(), knowledge))
+    }
+
+    fn nodes(
+        state: &'a State,
+        hosts: &'a Hosts,
+        knowledge: LeaderKnowledge<'_>,
+    ) -> impl Iterator<Item = Node<'a>> {
         let agents = state
             .agents()
             .filter(|it| it.is_active() && it.spec.is_fit());
-        let nodes = agents.filter_map(|agent| {
+        agents.filter_map(move |agent| {
             let host = hosts.get(&agent.id)?;
             // `host` has the agent's properties for placement constraints. One of them names its autoscaling group.
             let agent_group = host.group();
@@ -128,8 +160,10 @@ impl<'a> Cluster<'a> {
             node.is_in_use = agent.suspect_since.is_none() && !agent.awaits_inventory;
             node.is_attached = (knowledge.is_attached)(&agent.id);
             Some(node)
-        });
-        let nodes: Vec<_> = nodes.collect();
+        })
+    }
+
+    fn with_nodes(state: &'a State, nodes: Vec<Node<'a>>, knowledge: LeaderKnowledge<'_>) -> Self {
         let mut cluster = Self {
             state,
             n_agents: nodes.len(),
