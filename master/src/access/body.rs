@@ -1,11 +1,10 @@
-//! Middleware that reads request bodies, with each route's size limit and required permissions.
+//! The reading of request bodies, with each route's size limit and required permissions.
 //!
 //! A large body takes memory before its handler can authorize it. So it is read only if the caller may perform at least
 //! one of the ACL actions that its route serves.
 
 use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::middleware::Next;
+use axum::extract::Request;
 use axum::response::Response;
 use regency_auth::{Access, Action, BodyRule, Caller};
 use regency_wire::HasLayout as _;
@@ -33,11 +32,12 @@ const OPERATOR_ACTIONS: &[Action] = &[
 ];
 
 /// Around all routes, after authentication: reads the body within `bytes_max` and the memory for requests.
-pub(crate) async fn read(
-    State((access, bytes_max)): State<(Access, usize)>,
-    caller: Caller,
+pub(crate) async fn read<F: Future<Output = Response>>(
+    access: &Access,
+    bytes_max: usize,
+    caller: &Caller,
     request: Request<Body>,
-    next: Next,
+    next: impl FnOnce(Request) -> F,
 ) -> Response {
     let (head, body) = request.into_parts();
     let route: RouteAccess = head.extensions.get().copied().unwrap_or_default();
@@ -53,7 +53,7 @@ pub(crate) async fn read(
             (Some(master::Call::LAYOUT), Some(OPERATOR_ACTIONS))
         }
         // Other bodies are not Mesos calls, so they have no message layout.
-        _ => (None, actions_for_large_body(route, path, &caller)),
+        _ => (None, actions_for_large_body(route, path, caller)),
     };
     let (bytes_max, limited_by) = match route {
         RouteAccess::AgentJoin => (SIGNING_REQUEST_BYTES_MAX, "the limit of signing requests"),
@@ -64,7 +64,7 @@ pub(crate) async fn read(
         limited_by,
         layout,
         sender: caller.principal(),
-        rights: actions.map(|actions| (&caller, actions)),
+        rights: actions.map(|actions| (caller, actions)),
     };
     access.run_with_body(rule, head, body, next).await
 }

@@ -1,25 +1,22 @@
-//! Authentication middleware and the realm of each route; for Mesos' routes as in `Master::initialize`
+//! Authentication of requests, and the realm of each route; for Mesos' routes as in `Master::initialize`
 //! (`src/master/master.cpp`).
 //!
 //! A *realm* is a group of routes for which one flag turns authentication on, such as `--authenticate-http-readonly`.
 
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::Method;
 use axum::http::request::Parts;
-use axum::middleware::Next;
-use axum::response::Response;
-use regency_auth::{Access, AccessDenied, Realm};
+use regency_auth::{Access, AccessDenied, Caller, Realm};
 use regency_tls::{Identity, Transport};
 
 use super::route::RouteAccess;
 
-/// Middleware of all routes: authenticates a request before its body is read, and attaches its `Caller`.
+/// Authenticates a request of any route before its body is read, and attaches its `Caller`.
 pub(crate) async fn authenticate(
-    State(access): State<Access>,
+    access: &Access,
     request: Request,
-    next: Next,
-) -> Result<Response, AccessDenied> {
+) -> Result<(Caller, Request), AccessDenied> {
     let (mut head, body) = request.into_parts();
     let route: RouteAccess = head.extensions.get().copied().unwrap_or_default();
     let realm = realm_of_request(
@@ -32,7 +29,7 @@ pub(crate) async fn authenticate(
     let is_agent = route == RouteAccess::Endpoints && agent_name(&head).is_some();
     let realm = if is_agent { Realm::Open } else { realm };
     let caller = access.admit(&head, realm).await?;
-    head.extensions.insert(caller);
+    head.extensions.insert(caller.clone());
     // Unauthenticated clients reach the open routes, which need no body. It is dropped, since forwarding would buffer
     // it.
     let body = match realm {
@@ -41,7 +38,7 @@ pub(crate) async fn authenticate(
         Realm::Open | Realm::Metrics => Body::empty(),
         Realm::ReadOnly | Realm::ReadWrite | Realm::Scheduler => body,
     };
-    Ok(next.run(Request::from_parts(head, body)).await)
+    Ok((caller, Request::from_parts(head, body)))
 }
 
 /// The name in the certificate of a request, if that is an agent's.
@@ -101,16 +98,9 @@ fn realm_of_request(
 
 #[cfg(test)]
 mod tests {
-    use axum::Router;
-    use axum::body::{Bytes, to_bytes};
-    use axum::middleware::from_fn_with_state;
-    use tower::ServiceExt as _;
+    use axum::body::to_bytes;
 
     use super::*;
-
-    async fn echo(body: Bytes) -> Bytes {
-        body
-    }
 
     #[test]
     fn writes_to_apps_and_jobs_need_authentication_if_any_way_to_start_tasks_does() {
@@ -133,13 +123,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_route_without_authentication_gets_no_body() {
-        let router: Router = Router::new()
-            .fallback(echo)
-            .layer(from_fn_with_state(Access::default(), authenticate));
+        let access = Access::default();
         for (path, expected) in [("/health", ""), ("/metrics", ""), ("/api/v1", "text")] {
             let request = axum::http::Request::post(path).body(Body::from("text"));
-            let Ok(response) = router.clone().oneshot(request.expect("a request")).await;
-            let body = to_bytes(response.into_body(), usize::MAX).await;
+            let Ok((_, request)) = authenticate(&access, request.expect("a request")).await else {
+                panic!("{path} is refused");
+            };
+            let body = to_bytes(request.into_body(), usize::MAX).await;
             assert_eq!(body.expect("a body"), expected.as_bytes(), "{path}");
         }
     }

@@ -43,7 +43,7 @@ const PATHS: [(&str, &str); 14] = [
 ];
 
 /// Serves the overview page to a browser that requests `/`, without a redirect.
-pub(crate) async fn overview_for_browsers(mut request: Request) -> Request {
+pub(crate) fn overview_for_browsers(mut request: Request) -> Request {
     if request.uri().path() == "/" && is_browser(request.headers()) {
         *request.uri_mut() = Uri::from_static("/ui");
     }

@@ -28,17 +28,24 @@ impl CallName {
     }
 }
 
-/// Counts a request as in flight until its response begins, and records that time.
+/// Middleware of the router that applies [`with_latency`].
 pub(crate) async fn record_latency(request: Request, next: Next) -> Response {
     if super::term_watch::is_long_poll(request.uri()) {
         return next.run(request).await;
     }
+    let path = request.extensions().get::<MatchedPath>().cloned();
+    with_latency(path.as_ref().map(MatchedPath::as_str), || next.run(request)).await
+}
+
+/// Counts a request of this route as in flight until its response begins, and records that time.
+pub(crate) async fn with_latency<F: Future<Output = Response>>(
+    route: Option<&str>,
+    respond: impl FnOnce() -> F,
+) -> Response {
     let _in_flight = REQUESTS.enter();
     let start = Instant::now();
-    let path = request.extensions().get::<MatchedPath>().cloned();
-    let response = next.run(request).await;
-    let path = path.as_ref().map(MatchedPath::as_str);
-    let (api, call) = metric_labels(path, response.extensions().get());
+    let response = respond().await;
+    let (api, call) = metric_labels(route, response.extensions().get());
     ::metrics::histogram!(metrics::API_SECONDS, metrics::API => api, metrics::CALL => call)
         .record(start.elapsed());
     response

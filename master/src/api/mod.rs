@@ -43,7 +43,7 @@ mod responses;
 mod restore;
 pub(crate) mod routes;
 mod scaling;
-mod scheduler;
+pub(crate) mod scheduler;
 mod secrets;
 mod status;
 mod stores;
@@ -71,7 +71,7 @@ use crate::context::MasterContext;
 pub(crate) use admin::record_log_level;
 pub(crate) use agent_files::agent_file;
 pub(crate) use index::overview_for_browsers;
-pub(crate) use latency::record_latency;
+pub(crate) use latency::{record_latency, with_latency};
 pub(crate) use read_pool::{respond_on_read_pool, spawn_on_read_pool};
 pub(crate) use responses::text;
 
@@ -86,7 +86,7 @@ pub(crate) struct ApiRoutes {
 /// Builds the routes, and spawns the background tasks that their handlers rely on.
 pub(crate) fn routers(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
     let local = Router::new()
-        .route("/api/v1/scheduler", any(scheduler::call))
+        .route(scheduler::PATH, any(scheduler::call))
         .route("/master/api/v1/scheduler", any(scheduler::call))
         .route("/", get(index::index))
         .route(openapi::PATH, get(openapi::get))

@@ -28,6 +28,7 @@ use crate::leader::Leader;
 use crate::metrics;
 use crate::scheduler::{self, CallContext, CallError, SubscribeError, authorize};
 
+pub(crate) const PATH: &str = "/api/v1/scheduler";
 const STREAM_ID: &str = "mesos-stream-id";
 
 /// Handles a request to the endpoint, and counts it by call and status.

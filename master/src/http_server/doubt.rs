@@ -4,7 +4,6 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -25,26 +24,38 @@ impl HeldRequests {
             queue: Mutex::new(()),
         })
     }
+
+    /// A leader in doubt holds a call until it serves again or steps down.
+    pub(super) async fn hold<F: Future<Output = Response>>(
+        &self,
+        respond: impl FnOnce() -> F,
+    ) -> Response {
+        let mut queue_guard = None;
+        if self.gate.is_in_doubt() {
+            queue_guard = Some(self.queue.lock().await);
+            self.gate.wait_while_in_doubt().await;
+        }
+        // A framework's calls must keep their order, but need not wait for each other's responses. So the lock is held
+        // for just the first poll of the handler. As the body is already read, that puts the call into its framework's
+        // queue.
+        let mut response = Box::pin(respond());
+        poll_fn(|cx| {
+            let polled = response.as_mut().poll(cx);
+            queue_guard = None;
+            polled
+        })
+        .await
+    }
 }
 
-/// A leader in doubt holds calls until it serves again or steps down. Status, health and metrics are answered.
+/// Middleware of the router that applies [`HeldRequests::hold`] to calls. Status, health and metrics are answered.
 pub(super) async fn hold_in_doubt(
     State(requests): State<Arc<HeldRequests>>,
     request: Request,
     next: Next,
 ) -> Response {
-    if request.method().is_safe() || !requests.gate.is_in_doubt() {
+    if request.method().is_safe() {
         return next.run(request).await;
     }
-    let queue_guard = requests.queue.lock().await;
-    requests.gate.wait_while_in_doubt().await;
-    // A framework's calls must keep their order, but need not wait for each other's responses. So the lock is held for
-    // just the first poll of the handler. As the body is already read, that puts the call into its framework's queue.
-    let mut response = Box::pin(next.run(request));
-    let first_poll = poll_fn(|cx| Poll::Ready(response.as_mut().poll(cx))).await;
-    drop(queue_guard);
-    match first_poll {
-        Poll::Ready(response) => response,
-        Poll::Pending => response.await,
-    }
+    requests.hold(|| next.run(request)).await
 }

@@ -1,58 +1,122 @@
-//! The router of all HTTP routes, APIs and web pages, with the middleware that they share.
+//! The router of all HTTP routes, APIs and web pages, with the steps that they share.
+//!
+//! The steps before routing are plain functions, because each layer of axum clones all those inside it for every
+//! request (`Route` in its `src/routing/route.rs`). For the same reason scheduler calls skip the routing.
 
+use std::convert::Infallible;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, Request};
-use axum::middleware::{from_fn, from_fn_with_state, map_request};
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::{Method, StatusCode};
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::response::{IntoResponse as _, Response};
+use regency_auth::Caller;
 use regency_wire::path;
+use tower::ServiceExt as _;
 
 use super::doubt::{HeldRequests, hold_in_doubt};
 use crate::access::route::RouteAccess;
 use crate::access::{body, realm};
 use crate::api::clusters::peer_proxy;
 use crate::api::operator::{self, EventHub};
-use crate::api::{self, ApiRoutes};
+use crate::api::{self, ApiRoutes, scheduler};
 use crate::context::MasterContext;
 use crate::flags::UiMode;
 use crate::web;
 
 /// Everything this master answers over HTTP.
 pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
-    let body_max = cx.max_request_bytes;
-    let access = cx.access.clone();
-    let peer_clusters = cx
-        .clusters
-        .flags
-        .peer_clusters
-        .is_some()
-        .then(|| Arc::clone(&cx.clusters));
-    let has_pages = cx.ui.ui != UiMode::Off;
-    // The following layers belong to an outer router, so that they run before routing. The last layer added runs first.
-    // A request is thus stripped of its cluster prefix, prepared for access control and authenticated. Then its body is
-    // read, it is forwarded if it is for a peer cluster, and a browser is given the overview page for `/`.
-    let mut outer_router = Router::new().fallback_service(inner_router(cx, events));
-    if has_pages {
-        outer_router = outer_router.layer(map_request(api::overview_for_browsers));
+    let held_requests = HeldRequests::new(cx.gate.clone());
+    let dispatcher = Arc::new(Dispatcher {
+        routes: inner_router(cx.clone(), events, Arc::clone(&held_requests)),
+        held_requests,
+        has_peers: cx.clusters.flags.peer_clusters.is_some(),
+        cx,
+    });
+    Router::new().fallback_service(tower::service_fn(move |request| {
+        let dispatcher = Arc::clone(&dispatcher);
+        Box::pin(async move { Ok::<_, Infallible>(dispatcher.respond(request).await) })
+    }))
+}
+
+struct Dispatcher {
+    cx: MasterContext,
+    routes: Router,
+    held_requests: Arc<HeldRequests>,
+    has_peers: bool,
+}
+
+impl Dispatcher {
+    /// Authenticates a request, reads its body, and passes it on.
+    async fn respond(&self, mut request: Request) -> Response {
+        if self.has_peers {
+            // A request for another cluster is authenticated like a local one.
+            request = peer_proxy::strip_prefix(request);
+        }
+        let request = attach_route_access(normalize_path(drop_agent_stream(request)));
+        let access = &self.cx.access;
+        let (caller, request) = match realm::authenticate(access, request).await {
+            Ok(admitted) => admitted,
+            Err(denial) => return denial.into_response(),
+        };
+        let bytes_max = self.cx.max_request_bytes;
+        body::read(access, bytes_max, &caller, request, |request| {
+            self.route(&caller, request)
+        })
+        .await
     }
-    if let Some(peers) = peer_clusters.clone() {
-        outer_router = outer_router.layer(from_fn_with_state(peers, peer_proxy::check_and_forward));
+
+    async fn route(&self, caller: &Caller, mut request: Request) -> Response {
+        if self.has_peers {
+            request = match Box::pin(peer_proxy::check_and_forward(
+                &self.cx.clusters,
+                caller,
+                request,
+            ))
+            .await
+            {
+                ControlFlow::Continue(request) => request,
+                ControlFlow::Break(response) => return response,
+            };
+        }
+        if is_plain_scheduler_call(&request) {
+            return self.call_scheduler(caller, request).await;
+        }
+        if self.cx.ui.ui != UiMode::Off {
+            request = api::overview_for_browsers(request);
+        }
+        let Ok(response) = self.routes.clone().oneshot(request).await;
+        response
     }
-    outer_router = outer_router
-        .layer(from_fn_with_state((access.clone(), body_max), body::read))
-        .layer(from_fn_with_state(access, realm::authenticate))
-        .layer(map_request(prepare_for_access_control));
-    if peer_clusters.is_some() {
-        // A request for another cluster loses its `/clusters/NAME` first, so that it is authenticated like a local one.
-        outer_router = outer_router.layer(map_request(peer_proxy::strip_prefix));
+
+    /// With those layers of [`inner_router`] that act on a call without a query.
+    async fn call_scheduler(&self, caller: &Caller, request: Request) -> Response {
+        let (head, body) = request.into_parts();
+        // It is in memory, and within its limit.
+        let body = match axum::body::to_bytes(body, usize::MAX).await {
+            Ok(body) => body,
+            Err(error) => return api::text(StatusCode::BAD_REQUEST, error.to_string()),
+        };
+        let call = || scheduler::call(State(self.cx.clone()), caller.clone(), head, body);
+        api::with_latency(Some(scheduler::PATH), || self.held_requests.hold(call)).await
     }
-    outer_router
+}
+
+fn is_plain_scheduler_call(request: &Request) -> bool {
+    let uri = request.uri();
+    let path = uri.path().strip_prefix("/master").unwrap_or(uri.path());
+    request.method() == Method::POST && path == scheduler::PATH && uri.query().is_none()
 }
 
 /// The routes, with the layers that run after routing.
-fn inner_router(cx: MasterContext, events: Arc<EventHub>) -> Router {
-    let gate = cx.gate.clone();
+fn inner_router(
+    cx: MasterContext,
+    events: Arc<EventHub>,
+    held_requests: Arc<HeldRequests>,
+) -> Router {
     // This master answers or redirects the `local` routes. It may pass the `forwarded` ones on to the leader.
     let ApiRoutes { local, forwarded } = api::routers(&cx, events);
     let pages = if cx.ui.ui != UiMode::Off {
@@ -64,19 +128,13 @@ fn inner_router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         .merge(forwarded)
         .merge(pages)
         .fallback(operator::not_found)
-        // `body::read`, in the outer router, enforces the size limit of each route instead.
+        // `body::read` enforces the size limit of each route instead.
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(cx, api::record_log_level))
         .layer(from_fn(api::routes::check_query))
         // Calls wait while no quorum has recently confirmed this leader.
-        .layer(from_fn_with_state(HeldRequests::new(gate), hold_in_doubt))
+        .layer(from_fn_with_state(held_requests, hold_in_doubt))
         .layer(from_fn(api::record_latency))
-}
-
-/// Prepares a request for access control. The three steps share one layer, because each layer clones all those inside
-/// it for every request (`Route` in axum's `src/routing/route.rs`).
-async fn prepare_for_access_control(request: Request) -> Request {
-    attach_route_access(normalize_path(drop_agent_stream(request)))
 }
 
 /// Drops the endless body of an agent that connected to the wrong port, so that it gets the 404 by which it
@@ -89,8 +147,12 @@ fn drop_agent_stream(request: Request) -> Request {
     }
 }
 
-/// Attaches the class of a request's route, for the layers of access control.
+/// Attaches the class of a request's route, for access control.
 fn attach_route_access(mut request: Request) -> Request {
+    if is_plain_scheduler_call(&request) {
+        request.extensions_mut().insert(RouteAccess::default());
+        return request;
+    }
     let path = request.uri().path();
     let access = match api::routes::find(request.method(), path) {
         Ok(route_match) => route_match.route.access,

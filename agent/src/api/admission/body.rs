@@ -75,5 +75,8 @@ pub(crate) async fn read(
         sender: container.as_deref().or_else(|| operator?.principal()),
         rights: operator.map(|caller| (caller, LAUNCH_ACTIONS)),
     };
-    limits.access.run_with_body(rule, head, body, next).await
+    limits
+        .access
+        .run_with_body(rule, head, body, |request| next.run(request))
+        .await
 }

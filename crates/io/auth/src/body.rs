@@ -12,7 +12,6 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::request::Parts;
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt as _;
 use regency_acl::Action;
@@ -78,15 +77,15 @@ impl Access {
     /// Reads the body, reserves the memory that decoding it takes, and passes the request on.
     ///
     /// A handler whose work outlives the request keeps its memory reserved through the extension `Weak<Reservation>`.
-    pub async fn run_with_body(
+    pub async fn run_with_body<F: Future<Output = Response>>(
         &self,
         rule: BodyRule<'_>,
         mut head: Parts,
         body: Body,
-        next: Next,
+        next: impl FnOnce(Request) -> F,
     ) -> Response {
         if body.is_end_stream() {
-            return next.run(Request::from_parts(head, body)).await;
+            return next(Request::from_parts(head, body)).await;
         }
         let address = || {
             head.extensions
@@ -103,7 +102,7 @@ impl Access {
         };
         let reservation = Arc::new(reservation);
         head.extensions.insert(Arc::downgrade(&reservation));
-        let response = next.run(Request::from_parts(head, body)).await;
+        let response = next(Request::from_parts(head, body)).await;
         if reservation.is_large() {
             response.map(|body| keep_reserved_until_first_frame(body, reservation))
         } else {

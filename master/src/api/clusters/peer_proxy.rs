@@ -6,14 +6,14 @@
 //! A peer sends two kinds of requests: those of its *users*, which its proxy passes on, and those of its *masters*
 //! themselves, which go to `/regency/peer/…`. The *home* is this cluster.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::BoxError;
 use axum::body::{Body, to_bytes};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
-use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -103,7 +103,7 @@ enum CrossClusterDenial {
 struct TargetCluster(String);
 
 /// Moves the prefix `/clusters/NAME` from the path into a [`TargetCluster`]. Runs before routing.
-pub(crate) async fn strip_prefix(mut request: Request) -> Request {
+pub(crate) fn strip_prefix(mut request: Request) -> Request {
     let target = request
         .uri()
         .path_and_query()
@@ -127,29 +127,31 @@ pub(crate) async fn without_peers() -> Response {
 }
 
 /// Checks a request that comes from a peer, and forwards a request that names a peer. Runs after authentication.
+/// Any other request goes on.
 pub(crate) async fn check_and_forward(
-    State(clusters): State<Arc<PeerClusters>>,
-    caller: Caller,
+    clusters: &Arc<PeerClusters>,
+    caller: &Caller,
     request: Request,
-    next: Next,
-) -> Response {
+) -> ControlFlow<Response, Request> {
     let is_from_peer = request.headers().contains_key(CLUSTER_HEADER);
-    if is_from_peer && let Err(denial) = check_request_of_peer(&caller, &request) {
-        return WorkloadError::Status(StatusCode::FORBIDDEN, denial.to_string()).into_response();
+    if is_from_peer && let Err(denial) = check_request_of_peer(caller, &request) {
+        return ControlFlow::Break(
+            WorkloadError::Status(StatusCode::FORBIDDEN, denial.to_string()).into_response(),
+        );
     }
     match request.extensions().get().cloned() {
         Some(TargetCluster(name)) if clusters.home.as_ref() != Some(&name) => {
-            let result = forward_to_peer(&clusters, &name, caller, request).await;
+            let result = forward_to_peer(clusters, &name, caller.clone(), request).await;
             count_request(match &result {
                 Ok(_) => "answered",
                 Err((StatusCode::BAD_GATEWAY, _)) => "unreachable",
                 Err(_) => "refused",
             });
-            result.unwrap_or_else(|(status, message)| {
+            ControlFlow::Break(result.unwrap_or_else(|(status, message)| {
                 WorkloadError::Status(status, message).into_response()
-            })
+            }))
         }
-        _ => next.run(request).await,
+        _ => ControlFlow::Continue(request),
     }
 }
 
