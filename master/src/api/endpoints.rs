@@ -140,10 +140,7 @@ async fn follow(request: RequestContext, index: u64) -> Result<Response, Workloa
 /// The endpoints and masters in the newest applied state. Unchanged data is shared with the previous snapshot.
 fn snapshot(cx: &MasterContext) -> Snapshot {
     let previous_snapshot = cx.endpoints.snapshot();
-    // The catalog, the parsed form of the apps, may lag behind the applied state, so this copy is brought up to date.
-    let (_, mut catalog) = cx.services.feed.newest();
-    let applied = cx.consensus.state().get();
-    catalog.advance(&applied.state);
+    let (index, catalog) = cx.services.feed.caught_up(&cx.consensus.state());
     let members = cx
         .consensus
         .members()
@@ -156,7 +153,7 @@ fn snapshot(cx: &MasterContext) -> Snapshot {
         });
     let has_acls = cx.access.enforces_acls();
     Snapshot::new(
-        applied.index,
+        index,
         catalog,
         members.collect(),
         has_acls,

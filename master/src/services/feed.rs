@@ -7,8 +7,9 @@
 //! queued for a client that stops reading.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use regency_raft_store::StateReader;
 use regency_services::Catalog;
 use regency_services::events::{self, StreamEvent};
 use regency_state::State;
@@ -26,6 +27,8 @@ pub(crate) struct ServiceFeed {
     log: watch::Sender<EventLog>,
     /// The newest catalog with its log index. Each entry wakes its receivers, unless the cluster does not use services.
     catalog: watch::Sender<(u64, Catalog)>,
+    /// A catalog that a reader has advanced beyond `catalog`, until that catches up.
+    ahead: Mutex<Option<(u64, Catalog)>>,
 }
 
 #[derive(Debug)]
@@ -52,6 +55,7 @@ impl ServiceFeed {
             kept_bytes_max,
             log: watch::Sender::new(EventLog::after(0)),
             catalog: watch::Sender::default(),
+            ahead: Mutex::default(),
         }
     }
 
@@ -71,6 +75,8 @@ impl ServiceFeed {
             *newest = (index, after.clone());
             cluster_uses_services
         });
+        let overtaken = self.ahead().take_if(|(ahead, _)| *ahead <= index);
+        drop(overtaken);
         let has_skipped_entries = !follows_previous && index != last_index + 1;
         if has_skipped_entries {
             self.log.send_replace(EventLog::after(index));
@@ -102,6 +108,27 @@ impl ServiceFeed {
     /// The newest catalog, and its log index.
     pub(crate) fn newest(&self) -> (u64, Catalog) {
         self.catalog.borrow().clone()
+    }
+
+    /// The catalog of the newest applied state, and its log index. Readers share the work of catching up.
+    pub(crate) fn caught_up(&self, states: &StateReader) -> (u64, Catalog) {
+        let ahead = self.ahead().clone();
+        let followed = self.newest();
+        let (index, mut catalog) = ahead
+            .filter(|(index, _)| *index > followed.0)
+            .unwrap_or(followed);
+        // Read last, since a catalog cannot go back.
+        let applied = states.get();
+        catalog.advance(&applied.state);
+        if applied.index > index {
+            let replaced = self.ahead().replace((applied.index, catalog.clone()));
+            drop(replaced);
+        }
+        (applied.index, catalog)
+    }
+
+    fn ahead(&self) -> MutexGuard<'_, Option<(u64, Catalog)>> {
+        self.ahead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn catalogs(&self) -> watch::Receiver<(u64, Catalog)> {

@@ -81,8 +81,7 @@ impl Services {
 
     /// The catalog of the newest state that this master has applied.
     pub(crate) fn catalog(&self, consensus: &Consensus) -> Catalog {
-        let (_, mut catalog) = self.feed.newest();
-        catalog.advance(&consensus.state().get().state);
+        let (_, catalog) = self.feed.caught_up(&consensus.state());
         catalog
     }
 }
