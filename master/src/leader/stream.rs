@@ -11,12 +11,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use prost::Message;
 use regency_leader_core::subscription;
 use regency_state::State;
+use regency_state::model::Offer;
 use regency_telemetry::ClusterEvent;
 use regency_types::{
     BatchLimit, ClusterId, FrameworkId, OfferId, OperationKey, StreamId, TaskKey,
     split_into_batches,
 };
 use regency_wire::v1::scheduler::Event;
+use regency_wire::v1::scheduler::event::Type;
 use regency_wire::{ContentType, encode, recordio};
 use tokio::sync::mpsc;
 
@@ -48,6 +50,8 @@ pub(crate) struct Subscription {
 pub(crate) struct FrameworkStream {
     pub(crate) framework: FrameworkId,
     pub(crate) id: StreamId,
+    /// A built-in framework reads offers and updates from the state, so they are counted but not encoded.
+    is_builtin: bool,
     content: ContentType,
     cluster: ClusterId,
     bytes_max: usize,
@@ -95,6 +99,7 @@ impl FrameworkStream {
         let (events, records) = record_channel(bytes_max);
         let stream = Arc::new(Self {
             framework: framework.clone(),
+            is_builtin: framework.is_builtin(),
             id,
             content,
             cluster,
@@ -248,17 +253,19 @@ impl FrameworkStream {
     }
 
     fn send_offers_locked(&self, inner: &mut Inner, state: &State, offers: &[OfferId]) {
-        let mut unsent_offers = Vec::new();
-        for id in offers {
-            let Some(offer) = state.offer(*id).filter(|o| o.framework == self.framework) else {
-                continue;
-            };
-            if inner.sent_offers.insert(*id)
-                && let Some(offer) = query::offer::encode(state, offer)
-            {
-                unsent_offers.push(offer);
+        let outstanding = offers.iter().filter_map(|id| state.offer(*id));
+        let is_unsent =
+            |it: &&Arc<Offer>| it.framework == self.framework && inner.sent_offers.insert(it.id);
+        let unsent = outstanding.filter(is_unsent);
+        if self.is_builtin {
+            let n_offers = unsent.count();
+            self.counters.count_offers(OfferOutcome::Sent, n_offers);
+            if n_offers > 0 {
+                self.count_event(Type::Offers);
             }
+            return;
         }
+        let unsent_offers = Vec::from_iter(unsent.filter_map(|it| query::offer::encode(state, it)));
         self.counters
             .count_offers(OfferOutcome::Sent, unsent_offers.len());
         for offers in split_into_batches(unsent_offers, OFFERS_MAX, Message::encoded_len) {
@@ -290,6 +297,9 @@ impl FrameworkStream {
         };
         let Some(task) = state.task(task) else { return };
         let Some(update) = &task.unacked else { return };
+        if self.is_builtin {
+            return self.count_event(Type::Update);
+        }
         let status = query::status::from_agent_update(task, update, &framework.spec.capabilities);
         self.send_locked(inner, &Event::update(status));
     }
@@ -298,14 +308,16 @@ impl FrameworkStream {
         let Some(events) = &inner.events else { return };
         let record = recordio::frame(&encode(self.content, event));
         match events.push(record) {
-            Ok(()) => {
-                ::metrics::counter!(metrics::EVENTS_SENT, metrics::EVENT => metric_label(event))
-                    .increment(1);
-                self.counters.count_event(event.r#type());
-            }
+            Ok(()) => self.count_event(event.r#type()),
             Err(PushError::Gone) => inner.events = None,
             Err(PushError::TooSlow) => self.close_as_too_slow(inner),
         }
+    }
+
+    fn count_event(&self, event: Type) {
+        ::metrics::counter!(metrics::EVENTS_SENT, metrics::EVENT => metric_label(event))
+            .increment(1);
+        self.counters.count_event(event);
     }
 
     /// Ends the stream of a framework that does not read.
@@ -325,9 +337,8 @@ impl FrameworkStream {
     }
 }
 
-fn metric_label(event: &Event) -> &'static str {
-    use regency_wire::v1::scheduler::event::Type;
-    match event.r#type() {
+fn metric_label(event: Type) -> &'static str {
+    match event {
         Type::Subscribed => "subscribed",
         Type::Heartbeat => "heartbeat",
         Type::Offers => "offers",
