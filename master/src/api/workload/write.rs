@@ -221,6 +221,26 @@ impl RequestContext {
     ) -> Result<WriteOutcome<T>, AttemptError> {
         let is_dry_run = self.parameters.is_dry_run()?;
         self.require_leader().await?;
+        let level = self.cx.consensus.feature_level();
+        // A commit proves that this master leads, as a read barrier does. Any other result is planned again after one.
+        if !is_dry_run && rules.check_feature_level(level).is_ok() {
+            let make_change = Arc::clone(&make_change);
+            let plan = move |base: &mut PlanBase| {
+                let (change, result) = make_change(base);
+                let changed = (!change.is_empty()).then_some(result);
+                (change, changed)
+            };
+            match self.cx.writes.commit(rules.store, plan).await {
+                Ok((Some(result), after)) => {
+                    return Ok(WriteOutcome {
+                        result: result?,
+                        after,
+                    });
+                }
+                Ok((None, _)) | Err(WriteFailure::Refused(_)) => {}
+                Err(failure) => return Err(rules.classify_failure(failure, level)),
+            }
+        }
         self.read_barrier().await?;
         let level = self.cx.consensus.feature_level();
         rules.check_feature_level(level)?;
