@@ -63,6 +63,7 @@ impl std::ops::Deref for MasterContext {
 #[derive(Debug)]
 pub(crate) struct MasterComponents {
     pub(crate) consensus: Consensus,
+    pub(crate) batcher: crate::batcher::Batcher,
     pub(crate) leader: LeaderWatch,
     /// Says whether this master may respond as leader at this moment.
     pub(crate) gate: ServingGate,

@@ -20,6 +20,7 @@
 //! | `workload` | what those share: the driver of their rounds, and rights |
 //! | `scheduler` | scheduler calls, without HTTP |
 //! | `leader` | one term of leadership: its memory, its duties and their supervisor |
+//! | `batcher` | the queue of commands for the log, in which they share entries |
 //! | `secrets`, `tokens` | the secrets of apps and jobs; tokens that expire |
 //! | [`flags`], `access`, `files`, `slots` | settings, authorization, files that clients may read, limits of streams |
 //! | [`metrics`] | Prometheus metrics and Mesos' metric keys |
@@ -29,6 +30,7 @@ mod access;
 mod advertised_ip;
 pub mod api;
 pub mod backups;
+mod batcher;
 mod clusters;
 mod context;
 mod convert;

@@ -169,6 +169,7 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
     )?;
 
     // 5. Build the context that handlers and background tasks share.
+    let batcher = crate::batcher::Batcher::new(&consensus);
     let services = Services::new(&flags.services);
     let jobs = Jobs::new(
         &flags,
@@ -186,6 +187,7 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
     let cx = MasterContext::from(MasterComponents {
         endpoints: crate::endpoints::EndpointFeed::new(&flags.services),
         consensus: consensus.clone(),
+        batcher: batcher.clone(),
         leader: leader.clone(),
         gate: consensus.gate(),
         is_leader_lost: watch::Sender::new(false),
@@ -200,7 +202,7 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
             flags.external_log_file.as_deref(),
         )),
         agent_files: flags.http.agent_files(),
-        writes: crate::write_queue::WriteQueues::start(&consensus, &services, &jobs),
+        writes: crate::write_queue::WriteQueues::start(&batcher, &services, &jobs),
         unreadable_documents: Default::default(),
         services,
         jobs,
@@ -250,7 +252,7 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
 
     // 8. The supervisor starts the leader's work, with the built-in frameworks, each time this master is elected.
     let supervisor = regency_runtime::spawn(supervise(
-        consensus.clone(),
+        batcher,
         clock,
         leader_config,
         builtin_frameworks,

@@ -13,6 +13,7 @@
 
 mod agent_identity;
 mod agents;
+mod batches;
 pub mod builtin;
 pub mod campaign;
 mod connection;

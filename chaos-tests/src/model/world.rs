@@ -292,6 +292,7 @@ impl World {
 
     /// Commits all proposals in flight, and their immediate consequences.
     pub(super) fn commit_all(&mut self, order: u32) -> CheckResult {
+        self.log.check_batches()?;
         let n = self.log.in_flight.len();
         for k in 0..n {
             let left = self.log.in_flight.len();

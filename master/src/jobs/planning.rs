@@ -13,6 +13,7 @@ use regency_state::Command;
 use regency_workload::Rights;
 
 use super::Jobs;
+use crate::batcher::Batcher;
 use crate::leader::{EngineSnapshot, Engines};
 use crate::metrics::jobs::TRANSACTIONS_REFUSED;
 use crate::metrics::pools::PREEMPTED;
@@ -41,8 +42,8 @@ impl Engines for BuiltinEngines {
         }
     }
 
-    fn commit<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, bool> {
-        self.0.commit_plan(plan).boxed()
+    fn commit<'a>(&'a self, batcher: &'a Batcher, plan: &'a Plan) -> BoxFuture<'a, bool> {
+        self.0.commit_plan(batcher, plan).boxed()
     }
 
     fn wake(&self) {
@@ -53,7 +54,7 @@ impl Engines for BuiltinEngines {
 
 impl Jobs {
     /// Commits a plan as one transaction. Returns `true` if it was applied, or if there was no transaction to propose.
-    async fn commit_plan(&self, plan: &Plan) -> bool {
+    async fn commit_plan(&self, batcher: &Batcher, plan: &Plan) -> bool {
         let draft = || transaction(&self.catalog(), plan, self.clock.wall());
         let mut transaction = draft();
         // A write of job documents is refused if the job engine has committed another since the draft. So a plan with
@@ -67,10 +68,7 @@ impl Jobs {
             return true;
         };
         let n_kills = transaction.kills.len();
-        let verdict = self
-            .consensus
-            .propose(Command::Transaction(transaction))
-            .await;
+        let verdict = batcher.propose(Command::Transaction(transaction)).await;
         drop(engine_guard);
         // The outer result says whether the proposal is known to be committed, and the inner one whether the state
         // accepted the transaction.

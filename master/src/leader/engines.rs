@@ -18,6 +18,7 @@ use regency_workload::Denial;
 use regency_workload::fit::AcceptedRoles;
 
 use super::Leader;
+use crate::batcher::Batcher;
 
 /// The engines of apps and jobs. A trait, because they are in a higher layer.
 pub(crate) trait Engines: fmt::Debug + Send + Sync {
@@ -25,7 +26,7 @@ pub(crate) trait Engines: fmt::Debug + Send + Sync {
     fn snapshot(&self) -> EngineSnapshot;
 
     /// Commits the claims, kills and prices of a plan. Returns whether that succeeded.
-    fn commit<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, bool>;
+    fn commit<'a>(&'a self, batcher: &'a Batcher, plan: &'a Plan) -> BoxFuture<'a, bool>;
 
     /// Makes both engines start their next round now.
     fn wake(&self);

@@ -42,7 +42,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         for command in commands {
             // If the command is refused because it is too early, or its outcome is unknown, the next period tries
             // again.
-            let _ = leader.consensus.propose(command).await;
+            let _ = leader.propose(command).await;
         }
     }
 }

@@ -22,7 +22,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             && previous_level == Some(level)
         {
             let command = Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
-            if let Ok(Ok(_)) = leader.consensus.propose(command).await {
+            if let Ok(Ok(_)) = leader.propose(command).await {
                 let feature_level = u64::from(level);
                 ClusterEvent::FeatureLevelRaised { feature_level }.log();
             }

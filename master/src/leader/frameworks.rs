@@ -64,7 +64,7 @@ async fn disconnect(leader: &Leader, framework: &FrameworkId, stream: StreamId) 
         stream,
     });
     // A lost proposal is repeated by `await_resubscriptions`.
-    if let Ok(Ok(_)) = leader.consensus.propose(command).await {
+    if let Ok(Ok(_)) = leader.propose(command).await {
         expire_if_due(leader, framework).await;
     }
 }
@@ -84,7 +84,7 @@ async fn expire_if_due(leader: &Leader, framework: &FrameworkId) {
             framework: framework.clone(),
         });
         // If the command is refused or lost, the expiry duty tries again.
-        let _ = leader.consensus.propose(command).await;
+        let _ = leader.propose(command).await;
     }
 }
 
@@ -115,7 +115,7 @@ pub(crate) async fn await_resubscriptions(leader: Arc<Leader>) {
         );
         for command in commands {
             // If the proposal is lost, the next check repeats it.
-            let _ = leader.consensus.propose(command).await;
+            let _ = leader.propose(command).await;
         }
     }
 }

@@ -53,7 +53,7 @@ async fn commit(leader: &Leader, commands: Vec<Command>) {
     // Proposed concurrently: a command that waited for the commit of others could be outdated by then. After a
     // failure, the next period tries again.
     let proposals = commands.into_iter();
-    join_all(proposals.map(|command| leader.consensus.propose(command))).await;
+    join_all(proposals.map(|command| leader.propose(command))).await;
     if clears_suspicion {
         leader.allocation_requests.request_full_round();
     }

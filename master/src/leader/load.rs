@@ -129,10 +129,9 @@ impl Leader {
 
     fn backlog(&self) -> Backlog {
         let consensus = self.consensus.backlog();
-        let n_unproposed = self.batcher.n_waiting() + self.registration_batcher.n_waiting();
         // A write waits in two queues: first for its result, and then for the leader to carry out its effects. The
         // longer queue is reported.
-        let n_awaiting_result = consensus.proposals + n_unproposed;
+        let n_awaiting_result = self.batcher.n_pending();
         Backlog {
             attachments: self.load.attaching.n_waiting(),
             reports: self.load.reporting.n_waiting(),

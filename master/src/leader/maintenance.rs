@@ -43,7 +43,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         }
         for command in commands {
             // After a refusal or failure, the next period tries again.
-            let _ = leader.consensus.propose(command).await;
+            let _ = leader.propose(command).await;
         }
     }
 }

@@ -11,8 +11,6 @@ mod admission_queue;
 mod agents;
 mod allocation;
 mod allocation_requests;
-mod batchable;
-mod batcher;
 mod call_queue;
 mod config;
 mod descriptors;
@@ -54,9 +52,10 @@ use regency_leader_core::decline_history::DeclineHistory;
 use regency_leader_core::held_offers::HeldOffers;
 use regency_leader_core::outboxes::OutboxProgress;
 use regency_leader_core::refused_agents::RefusedAgents;
-use regency_raft_store::{AppliedState, Consensus};
+use regency_raft_store::{AppliedState, Consensus, ProposeError};
 use regency_runtime::Clock;
 use regency_state::model::Offer;
+use regency_state::{Command, Verdict};
 use regency_types::{AgentId, ClusterId, ClusterTime, NodeId, Term};
 use tokio::sync::watch;
 
@@ -78,6 +77,7 @@ pub(crate) use stream::{EventBody, FrameworkStream, Subscription};
 pub(crate) use streams::FrameworkStreams;
 pub(crate) use supervise::{LeaderWatch, supervise};
 
+use crate::batcher::Batcher;
 use crate::flags::Allocator;
 use crate::metrics;
 
@@ -101,8 +101,7 @@ pub(crate) struct Leader {
     /// Another master that agents can reach; set while no agent reaches this one.
     pub(crate) reachable_master: watch::Sender<Option<NodeId>>,
     pub(crate) load: load::LeaderLoad,
-    batcher: Arc<batcher::Batcher<regency_state::BatchedCommand>>,
-    registration_batcher: Arc<batcher::Batcher<regency_state::RegisterAgent>>,
+    pub(crate) batcher: Batcher,
     /// The order of those calls of frameworks that depend on each other.
     pub(crate) calls: call_queue::CallQueue,
     /// Frameworks that held offers for too long while others waited.
@@ -121,6 +120,14 @@ impl Leader {
     /// The newest applied state.
     pub(crate) fn state(&self) -> Arc<AppliedState> {
         self.consensus.state().get()
+    }
+
+    /// See [`Batcher::propose`].
+    pub(crate) fn propose(
+        &self,
+        command: Command,
+    ) -> impl Future<Output = Result<Verdict, ProposeError>> + use<> {
+        self.batcher.propose(command)
     }
 
     /// Locks the record of frameworks that held offers for too long.

@@ -22,10 +22,8 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let applied = leader.state();
         for command in forget_commands(&applied.state, now, config.registry_limits) {
             // After a failure, the next period tries again.
-            if let Ok(Ok(Outcome::Affected { n })) = leader
-                .consensus
-                .propose(Command::ForgetAgents(command))
-                .await
+            if let Ok(Ok(Outcome::Affected { n })) =
+                leader.propose(Command::ForgetAgents(command)).await
             {
                 ::metrics::counter!(metrics::AGENTS_FORGOTTEN).increment(n);
                 tracing::info!(

@@ -88,7 +88,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let now = leader.consensus.cluster_time();
         if let Some(command) = now.and_then(|now| restore::next_step(&leader.state().state, now)) {
             // Refused or without a verdict: the next period decides again.
-            let verdict = leader.consensus.propose(command).await;
+            let verdict = leader.propose(command).await;
             tracing::debug!(?verdict, "proposed step after restore");
         }
     }

@@ -29,7 +29,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             continue;
         }
         let (commands, newest) = removals_since(&leader.state().state, &last_checked);
-        let proposals = stream::iter(commands).map(|command| leader.consensus.propose(command));
+        let proposals = stream::iter(commands).map(|command| leader.propose(command));
         match proposals
             .buffer_unordered(PROPOSALS_IN_FLIGHT_MAX)
             .try_collect::<Vec<_>>()

@@ -15,10 +15,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         for report in reports {
             // A failure is ignored: a report may be missing, a duplicate counts once, and the next round serves equally
             // well.
-            let _ = leader
-                .consensus
-                .propose(Command::ReportStateHash(report))
-                .await;
+            let _ = leader.propose(Command::ReportStateHash(report)).await;
         }
     }
 }

@@ -17,10 +17,11 @@ use tokio::sync::{mpsc, watch};
 use super::load::LeaderLoad;
 use super::{AllocationRequests, Attachments, Duty, FrameworkStreams, Leader, LeaderConfig};
 use super::{
-    allocation, batcher, effects, expiry, feature_level, frameworks, liveness, maintenance,
+    allocation, effects, expiry, feature_level, frameworks, liveness, maintenance,
     member_addresses, outboxes, registry_gc, restore, secrets, state_hashes, takeover,
     update_retries, weights, write_probe,
 };
+use crate::batcher::Batcher;
 use crate::metrics;
 
 /// The time for which a master starts no duties after one has failed. It limits the rate of restarts and of leadership
@@ -35,7 +36,6 @@ fn core_duties() -> Vec<Duty> {
     vec![
         Duty::essential("allocation", allocation::run),
         Duty::essential("awaited-frameworks", frameworks::await_resubscriptions),
-        Duty::essential("batches", batcher::run),
         Duty::essential("heartbeats", frameworks::heartbeats),
         Duty::essential("liveness", liveness::run),
         Duty::essential("maintenance", maintenance::run),
@@ -56,12 +56,13 @@ fn core_duties() -> Vec<Duty> {
 /// Follows leadership until this master stops, and runs the built-in frameworks beside the core duties.
 /// Leadership that is lost and regained starts a new [`Leader`]; it never continues the old one.
 pub(crate) async fn supervise(
-    consensus: Consensus,
+    batcher: Batcher,
     clock: Arc<dyn Clock>,
     config: LeaderConfig,
     framework_duties: Vec<Duty>,
     current_leader: watch::Sender<Option<Arc<Leader>>>,
 ) {
+    let consensus = batcher.consensus();
     let mut duties = core_duties();
     duties.extend(framework_duties);
     let mut leadership = consensus.leadership();
@@ -71,7 +72,7 @@ pub(crate) async fn supervise(
         // Leadership alone may be outdated: the watchdog may have closed the gate while replication was stalled.
         tokio::select! {
             () = gate.opened(), if latest_leadership.is_leader() => {
-                lead(&consensus, &clock, &config, &duties, &current_leader, &mut leadership, &latest_leadership).await;
+                lead(&batcher, &clock, &config, &duties, &current_leader, &mut leadership, &latest_leadership).await;
             }
             changed = leadership.changed() => if changed.is_err() { return },
         }
@@ -97,7 +98,7 @@ impl Drop for PublishedLeader<'_> {
 
 /// Runs one term: creates the [`Leader`], starts its duties, and stops them when leadership is lost or a duty fails.
 async fn lead(
-    consensus: &Consensus,
+    batcher: &Batcher,
     clock: &Arc<dyn Clock>,
     config: &LeaderConfig,
     duties: &[Duty],
@@ -105,6 +106,7 @@ async fn lead(
     leadership: &mut watch::Receiver<Leadership>,
     initial_leadership: &Leadership,
 ) {
+    let consensus = batcher.consensus();
     // After a restore from a backup, outdated apps and jobs must be put on hold before any duty acts on them. Without a
     // restore this does nothing. After a failure, `supervise` calls this function again.
     if let Err(error) = restore::prepare(consensus).await {
@@ -124,15 +126,7 @@ async fn lead(
     let (stream_ends, stream_end_receiver) = mpsc::unbounded_channel();
     let streams = FrameworkStreams::new(stream_ends);
     let term = initial_leadership.term;
-    let leader = new_leader(
-        consensus,
-        clock,
-        config,
-        &state.state,
-        cluster,
-        term,
-        streams,
-    );
+    let leader = new_leader(batcher, clock, config, &state.state, cluster, term, streams);
     // Otherwise this version of the state would stay in memory for the whole term.
     drop(state);
 
@@ -183,7 +177,7 @@ async fn lead(
 }
 
 fn new_leader(
-    consensus: &Consensus,
+    batcher: &Batcher,
     clock: &Arc<dyn Clock>,
     config: &LeaderConfig,
     state: &State,
@@ -191,6 +185,7 @@ fn new_leader(
     term: Term,
     streams: FrameworkStreams,
 ) -> Arc<Leader> {
+    let consensus = batcher.consensus();
     let began_ms = clock.monotonic_ms();
     Arc::new(Leader {
         term,
@@ -206,8 +201,7 @@ fn new_leader(
         outboxes: Mutex::default(),
         reachable_master: watch::Sender::new(None),
         load: LeaderLoad::new(config.admission, state.n_agents(), began_ms),
-        batcher: Arc::default(),
-        registration_batcher: Arc::default(),
+        batcher: batcher.clone(),
         calls: super::call_queue::CallQueue::default(),
         held_offers: Mutex::default(),
         decline_history: Mutex::new(DeclineHistory::new(config.remembered_declines_max)),

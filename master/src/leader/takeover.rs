@@ -83,7 +83,7 @@ async fn commit_record(leader: &Leader, change: RecordLeaderChange) {
     loop {
         let is_supported = leader.state().state.feature_level() >= command.feature_level();
         if is_supported {
-            match leader.consensus.propose(command.clone()).await {
+            match leader.propose(command.clone()).await {
                 Ok(Ok(_)) => return,
                 // A retry would be refused too.
                 Ok(Err(refusal)) => {

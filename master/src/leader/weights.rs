@@ -29,7 +29,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         }
         let command = command(&leader.config.weights);
         if command.feature_level() <= level {
-            match leader.consensus.propose(command).await {
+            match leader.propose(command).await {
                 Ok(Ok(_)) => tracing::info!("applied weights from --weights"),
                 // A retry would be refused too.
                 Ok(Err(refusal)) => {

@@ -26,9 +26,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let age_at_next_check = consensus.newest_entry_age() + PERIOD;
         if age_at_next_check >= Consensus::ENTRY_INTERVAL_MAX {
             // A failure shows in the age of the newest entry.
-            let _ = consensus
-                .propose(Command::ExpireFilters(ExpireFilters))
-                .await;
+            let _ = leader.propose(Command::ExpireFilters(ExpireFilters)).await;
         }
     }
 }

@@ -367,7 +367,14 @@ async fn propose(
     command: Command,
     permit: Option<OwnedSemaphorePermit>,
 ) -> Result<Verdict, ProposalFailure> {
-    let result = leader.propose_batched(command, permit).await;
+    let is_registration = matches!(command, Command::RegisterAgent(_));
+    let result = leader.batcher.propose_with_permit(command, permit).await;
+    if is_registration && result.is_ok() {
+        leader
+            .load
+            .registrations()
+            .count(leader.clock.monotonic_ms());
+    }
     result.map_err(|error| ProposalFailure {
         message: error.to_string(),
         cause: match error {

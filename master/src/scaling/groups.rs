@@ -128,7 +128,7 @@ impl GroupRounds {
             self.spawn_call(leader, call, memory.sender.clone());
         }
         let commands = round.commands.drain(..);
-        let proposals = join_all(commands.map(|command| leader.consensus.propose(command)));
+        let proposals = join_all(commands.map(|command| leader.propose(command)));
         for verdict in proposals.await {
             match verdict {
                 Ok(Ok(_)) => {}

@@ -94,7 +94,7 @@ async fn record_id_confirmed(leader: &Leader, state: &State, framework: &Framewo
         offers: Vec::new(),
         refuse_for: DurationMs(0),
     });
-    if let Err(error) = leader.consensus.propose(empty_decline).await {
+    if let Err(error) = leader.propose(empty_decline).await {
         // The framework's next call tries again.
         tracing::debug!(framework_id = %framework, %error, "cannot record that framework is active");
     }
@@ -121,7 +121,7 @@ pub(super) async fn propose(
         _ => None,
     };
     let counted_command = call_counters::CountedCommand::from_command(&command);
-    let verdict = leader.propose_batched(command, None).await?;
+    let verdict = leader.propose(command).await?;
     counted_command.count_verdict(framework, &leader.state().state, &verdict);
     match verdict {
         Ok(Outcome::TaskUnknown) => {

@@ -75,7 +75,7 @@ impl BuiltinSession {
         let parsed = parse_registration(leader, FrameworkRegistration::from(&call))?;
         let stream = ids.stream_id();
         let command = subscribe::command(leader, parsed, call.suppressed_roles, stream);
-        let framework = match leader.consensus.propose(command).await? {
+        let framework = match leader.propose(command).await? {
             Ok(Outcome::Subscribed { framework }) => framework,
             other => return Err(SessionError::Refused(format!("{other:?}"))),
         };
@@ -104,7 +104,7 @@ impl BuiltinSession {
                 parse_registration(leader, FrameworkRegistration::from(call))?,
                 call,
             );
-            let verdict = leader.consensus.propose(command).await?;
+            let verdict = leader.propose(command).await?;
             return verdict
                 .map(drop)
                 .map_err(|refusal| SessionError::Refused(refusal.to_string()));
@@ -230,7 +230,6 @@ impl BuiltinSession {
             .collect();
         let verdict = self
             .leader
-            .consensus
             .propose(Command::Transaction(transaction))
             .await?;
         if verdict.is_ok()
@@ -345,7 +344,7 @@ mod tests {
             plans: vec![plan],
             timeout: None,
         });
-        leader.consensus.propose(issue).await.unwrap().unwrap();
+        leader.propose(issue).await.unwrap().unwrap();
         decline_all().await.unwrap();
         assert!(framework().filters.is_empty());
     }

@@ -131,7 +131,7 @@ async fn claim_ownership(
     let set_owner =
         authorize::set_owner_command(&leader.state().state, id, stated_principal, caller);
     if let Some(set_owner) = set_owner
-        && let Err(error) = leader.consensus.propose(set_owner).await
+        && let Err(error) = leader.propose(set_owner).await
     {
         return Err(failed(error));
     }
@@ -142,7 +142,7 @@ async fn claim_ownership(
 async fn propose(leader: &Arc<Leader>, command: Command) -> Result<Verdict, ProposeError> {
     let call = match &command {
         Command::SubscribeFramework(call) if call.framework.is_none() => Arc::new(call.clone()),
-        _ => return leader.consensus.propose(command).await,
+        _ => return leader.propose(command).await,
     };
     leader.allocation_requests.expect_subscription(&call);
     let leader = Arc::clone(leader);
@@ -150,7 +150,7 @@ async fn propose(leader: &Arc<Leader>, command: Command) -> Result<Verdict, Prop
         // The allocator predicts the id of the new framework, and plans offers for it for as long as `call` lives.
         // The log entry takes that id even if the client disconnects, so `call` must live until the commit ends.
         let _expected = call;
-        let proposal = leader.consensus.propose(command);
+        let proposal = leader.propose(command);
         let allocation = async { leader.allocate_for_pending_subscription() };
         let (verdict, ()) = tokio::join!(biased; proposal, allocation);
         verdict

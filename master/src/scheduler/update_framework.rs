@@ -33,7 +33,7 @@ pub(super) async fn update(
     permissions::authorize_subscription(&subject, &registration.spec)
         .map_err(|denied| CallError::Denied(denied.to_string()))?;
     let command = command(leader, framework, registration, call);
-    let verdict = leader.consensus.propose(command).await?;
+    let verdict = leader.propose(command).await?;
     verdict
         .map(drop)
         .map_err(|refusal| CallError::Invalid(refusal.to_string()))

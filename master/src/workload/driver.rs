@@ -126,7 +126,6 @@ impl RoundContext {
     pub(crate) async fn commit(&self, command: Command) -> Result<(), EngineError> {
         match self
             .leader
-            .consensus
             .propose(command)
             .await
             .map_err(SessionError::from)?

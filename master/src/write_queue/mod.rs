@@ -16,13 +16,14 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use regency_raft_store::{Consensus, ProposeError};
+use regency_raft_store::ProposeError;
 use regency_state::Refusal;
 use regency_workload::store::Store;
 use tokio::sync::{mpsc, oneshot};
 
 use self::entry::EntryDraft;
 pub(crate) use self::entry::{Change, PlanBase};
+use crate::batcher::Batcher;
 use crate::jobs::Jobs;
 use crate::services::Services;
 
@@ -61,7 +62,7 @@ pub(crate) struct WriteQueues {
 /// The handles from which the newest base is read.
 #[derive(Debug, Clone)]
 struct PlanBaseSource {
-    consensus: Consensus,
+    batcher: Batcher,
     services: Arc<Services>,
     jobs: Arc<Jobs>,
 }
@@ -74,8 +75,8 @@ impl PlanBaseSource {
         Ok(PlanBase {
             services,
             jobs: self.jobs.last_catalog(),
-            state: self.consensus.state().get().state.clone(),
-            now: self.consensus.cluster_time().ok_or(not_leader)?,
+            state: self.batcher.consensus().state().get().state.clone(),
+            now: self.batcher.consensus().cluster_time().ok_or(not_leader)?,
         })
     }
 }
@@ -85,9 +86,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl WriteQueues {
-    pub(crate) fn start(consensus: &Consensus, services: &Arc<Services>, jobs: &Arc<Jobs>) -> Self {
+    pub(crate) fn start(batcher: &Batcher, services: &Arc<Services>, jobs: &Arc<Jobs>) -> Self {
         let source = PlanBaseSource {
-            consensus: consensus.clone(),
+            batcher: batcher.clone(),
             services: Arc::clone(services),
             jobs: Arc::clone(jobs),
         };
@@ -185,7 +186,7 @@ async fn commit_queued_writes(
         waiting = remaining;
         let entry_verdict = match entry.draft.into_command() {
             None => Ok(()),
-            Some(command) => match source.consensus.propose(command).await {
+            Some(command) => match source.batcher.propose(command).await {
                 Ok(verdict) => verdict.map(drop).map_err(WriteFailure::Outdated),
                 Err(error) => Err(WriteFailure::Proposal(error)),
             },
@@ -222,7 +223,7 @@ fn plan_entry(source: &PlanBaseSource, waiting: &mut VecDeque<QueuedWrite>) -> P
     };
     let mut draft = EntryDraft::new(
         base.state.feature_level(),
-        source.consensus.proposal_bytes_max(),
+        source.batcher.consensus().proposal_bytes_max(),
     );
     let mut replies = Vec::new();
     waiting.retain(|write| !write.reply.is_closed());

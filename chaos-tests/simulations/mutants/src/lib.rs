@@ -215,6 +215,10 @@ mutants! {
         NoSigkill,
         /// The tasks of a removed framework keep running.
         FrameworkTasksRunOn,
+        /// A call of a framework overtakes an earlier one of the same framework in a batch.
+        BatchReordersCalls,
+        /// Two changes of one task share an entry.
+        BatchHidesEvent,
     }
     JobModel {
         /// The last handled due time is not moved when its run is created.

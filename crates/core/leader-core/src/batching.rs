@@ -1,120 +1,334 @@
-//! The limits of a [`Batch`](regency_state::Batch): one entry must stay small, and quick to apply.
+//! The division of waiting commands into log entries, in their order.
+//!
+//! The last entry of the queue is *open*: later commands join it as a [`Batch`](regency_state::Batch). It is closed
+//! when it is full, or when a command would change a task, an agent or a document a second time. Events are derived
+//! from the states between entries, so that would hide the first change.
 
-use regency_state::{BatchedCommand, RegisterAgent};
+use std::collections::{BTreeSet, VecDeque};
+
+use regency_resources::Resources;
+use regency_state::{
+    AcceptOffers, Command, DocumentWrite, FEATURE_LEVEL_SCALE, FEATURE_LEVEL_SHARED_ENTRIES,
+    LaunchSpec, Operation, State,
+};
+use regency_types::TaskId;
 
 use crate::reports;
 
-/// The most reports, acknowledgements and offers that one log entry may hold.
+/// The most reports, acknowledgements, offers, tasks and documents that a batch may hold.
 const ITEMS_MAX: usize = 500;
 const BYTES_MAX: usize = 256 << 10;
-/// Upper estimate of the bytes that a command or an offer id takes beside its texts.
+/// Upper estimate of the bytes that an item takes beside its texts.
 const FIXED_BYTES: usize = 64;
-const OFFER_BYTES: usize = 10;
-/// Estimate of the bytes of one resource of an agent.
+/// Estimate of the bytes of one resource.
 const RESOURCE_BYTES: usize = 128;
 
-/// The room that is left in a batch.
-#[derive(Debug, Clone, Copy)]
-pub struct BatchRoom {
-    items: usize,
-    bytes: usize,
+/// Something whose changes are reported as events.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Task(TaskId),
+    AgentAddress(String),
+    Document(String),
 }
 
-impl BatchRoom {
-    /// The room in an empty batch, at a master that takes proposals of this size.
+/// The part of a batch that commands take.
+#[derive(Debug, Default)]
+pub struct BatchShare {
+    items: usize,
+    bytes: usize,
+    subjects: BTreeSet<Subject>,
+}
+
+impl BatchShare {
+    /// `None` for a command that needs an entry of its own in this state.
+    #[must_use]
+    pub fn for_command(command: &Command, state: &State) -> Option<Self> {
+        let level_of_batches = match command.is_in_first_batches() {
+            true => FEATURE_LEVEL_SCALE,
+            false => FEATURE_LEVEL_SHARED_ENTRIES,
+        };
+        if state.feature_level() < level_of_batches.max(command.feature_level()) {
+            return None;
+        }
+        let mut share = Self::default();
+        share.add_command(command, state)?;
+        Some(share)
+    }
+
+    /// Only commands whose subjects are known without applying them can share an entry.
+    fn add_command(&mut self, command: &Command, state: &State) -> Option<()> {
+        match command {
+            Command::ApplyReports(c) => {
+                self.add_items(c.reports.len(), c.agent.as_str().len());
+                for report in &c.reports {
+                    self.bytes += reports::size(report);
+                    self.add_task(&report.task.task);
+                }
+            }
+            Command::AcknowledgeUpdate(c) => self.add_items(1, text_bytes(c)),
+            Command::DeclineOffers(c) => self.add_items(c.offers.len(), c.framework.as_str().len()),
+            Command::ReviveOffers(c) => {
+                let roles: usize = c.roles.iter().map(|it| it.len() + FIXED_BYTES).sum();
+                self.add_items(1, c.framework.as_str().len() + roles);
+            }
+            Command::IssueOffers(c) => {
+                for plan in &c.plans {
+                    let ids = plan.framework.as_str().len() + plan.agent.as_str().len();
+                    self.add_items(1, ids + plan.role.len() + resource_bytes(&plan.resources));
+                }
+            }
+            Command::AcceptOffers(c) => self.add_accept(c)?,
+            Command::KillTask(c) => self.add_kill(&c.task.task),
+            Command::WriteDocuments(c) => self.add_writes(&c.writes),
+            Command::Transaction(c) => {
+                self.add_writes(&c.writes);
+                c.accepts.iter().try_for_each(|it| self.add_accept(it))?;
+                let withdrawn = c.withdrawals.iter().map(|it| &it.task);
+                for key in c.kills.iter().map(|it| &it.task).chain(withdrawn) {
+                    self.add_kill(&key.task);
+                }
+                for acknowledgement in &c.acknowledgements {
+                    self.add_items(1, text_bytes(acknowledgement));
+                }
+                self.add_items(c.claims.len(), 0);
+            }
+            // An agent that replaces another ends the tasks of that one.
+            Command::RegisterAgent(c) if state.agents_at(&c.spec.address).next().is_none() => {
+                let spec = &c.spec;
+                let texts = [&spec.hostname, &spec.address, &spec.version].into_iter();
+                let texts: usize = texts.chain(&spec.abilities).map(String::len).sum();
+                self.add_items(1, spec.info.len() + texts + resource_bytes(&spec.total));
+                self.subjects
+                    .insert(Subject::AgentAddress(spec.address.clone()));
+            }
+            Command::UpdateWeights(c) => {
+                self.add_items(
+                    c.weights.len(),
+                    c.weights.iter().map(|(role, _)| role.len()).sum(),
+                );
+            }
+            Command::ExpireFilters(_) => self.add_items(1, 0),
+            Command::Audited(c) => {
+                self.add_items(1, c.action.len() + c.object.len());
+                c.command
+                    .iter()
+                    .try_for_each(|it| self.add_command(it, state))?;
+            }
+            Command::AtomicBatch(c) => {
+                c.commands
+                    .iter()
+                    .try_for_each(|it| self.add_command(it, state))?;
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn add_items(&mut self, n: usize, text_bytes: usize) {
+        self.items += n.max(1);
+        self.bytes += n.max(1) * FIXED_BYTES + text_bytes;
+    }
+
+    fn add_task(&mut self, task: &TaskId) {
+        self.subjects.insert(Subject::Task(task.clone()));
+    }
+
+    fn add_kill(&mut self, task: &TaskId) {
+        self.add_items(1, task.as_str().len());
+        self.add_task(task);
+    }
+
+    fn add_writes(&mut self, writes: &[DocumentWrite]) {
+        for write in writes {
+            self.add_items(
+                1,
+                write.key.len() + write.value.as_ref().map_or(0, |it| it.len()),
+            );
+            self.subjects.insert(Subject::Document(write.key.clone()));
+        }
+    }
+
+    fn add_accept(&mut self, accept: &AcceptOffers) -> Option<()> {
+        self.add_items(accept.offers.len(), accept.framework.as_str().len());
+        for operation in &accept.operations {
+            let (Operation::Launch(tasks) | Operation::LaunchGroup(tasks)) = operation else {
+                return None;
+            };
+            for task in tasks {
+                let LaunchSpec::Valid(task) = task else {
+                    return None;
+                };
+                let executor = task.executor.as_ref().map_or(0, |it| it.info.len());
+                let texts = task.task.as_str().len() + task.name.len();
+                self.add_items(
+                    1,
+                    task.info.len() + executor + texts + resource_bytes(&task.resources),
+                );
+                self.add_task(&task.task);
+            }
+        }
+        Some(())
+    }
+}
+
+fn text_bytes(command: &regency_state::AcknowledgeUpdate) -> usize {
+    let task = &command.task;
+    task.framework.as_str().len() + task.task.as_str().len() + command.agent.as_str().len()
+}
+
+fn resource_bytes(resources: &Resources) -> usize {
+    resources.entries().len() * RESOURCE_BYTES
+}
+
+/// The commands that wait for the log, each with a `T` for its verdict.
+#[derive(Debug)]
+pub struct EntryQueue<T> {
+    bytes_max: usize,
+    entries: VecDeque<Vec<(Command, T)>>,
+    /// What the last entry holds, while it is open.
+    open: Option<BatchShare>,
+}
+
+impl<T> EntryQueue<T> {
+    /// An empty queue at a master that takes proposals of this size.
     #[must_use]
     pub fn new(proposal_bytes_max: usize) -> Self {
         Self {
-            items: ITEMS_MAX,
-            bytes: reports::entry_bytes_max(proposal_bytes_max).min(BYTES_MAX),
+            bytes_max: reports::entry_bytes_max(proposal_bytes_max).min(BYTES_MAX),
+            entries: VecDeque::new(),
+            open: None,
         }
     }
 
-    /// Reserves space for a command, and returns whether it fits. After one that does not, the
-    /// batch counts as full.
-    pub fn take(&mut self, command: &BatchedCommand) -> bool {
-        let (items, bytes) = size(command);
-        self.take_size(items, bytes)
-    }
-
-    /// As [`take`](Self::take), for a batch of registrations.
-    pub fn take_registration(&mut self, registration: &RegisterAgent) -> bool {
-        let spec = &registration.spec;
-        let texts = [&spec.hostname, &spec.address, &spec.version].into_iter();
-        let text_bytes: usize = texts.chain(&spec.abilities).map(String::len).sum();
-        let resource_bytes = spec.total.iter().count() * RESOURCE_BYTES;
-        self.take_size(1, spec.info.len() + text_bytes + resource_bytes)
-    }
-
-    fn take_size(&mut self, items: usize, bytes: usize) -> bool {
-        let items_left = self.items.checked_sub(items.max(1));
-        let bytes_left = self.bytes.checked_sub(FIXED_BYTES + bytes);
-        let (Some(items), Some(bytes)) = (items_left, bytes_left) else {
-            // No later command may overtake this one.
-            *self = Self { items: 0, bytes: 0 };
+    /// Adds a command with its [`BatchShare::for_command`]. Returns whether it begins an entry.
+    pub fn push(&mut self, command: Command, share: Option<BatchShare>, reply: T) -> bool {
+        if let (Some(open), Some(entry), Some(share)) =
+            (&mut self.open, self.entries.back_mut(), &share)
+            && open.items + share.items <= ITEMS_MAX
+            && open.bytes + share.bytes <= self.bytes_max
+            && open.subjects.is_disjoint(&share.subjects)
+        {
+            open.items += share.items;
+            open.bytes += share.bytes;
+            open.subjects.extend(share.subjects.iter().cloned());
+            entry.push((command, reply));
             return false;
-        };
-        *self = Self { items, bytes };
+        }
+        self.entries.push_back(vec![(command, reply)]);
+        self.open = share.filter(|it| it.items < ITEMS_MAX && it.bytes < self.bytes_max);
         true
     }
-}
 
-/// The items of a command, and the bytes of its parts that vary.
-fn size(command: &BatchedCommand) -> (usize, usize) {
-    match command {
-        BatchedCommand::ApplyReports(c) => {
-            let bytes: usize = c.reports.iter().map(reports::size).sum();
-            (c.reports.len(), c.agent.as_str().len() + bytes)
+    /// Lets no further command join the last entry.
+    pub fn close(&mut self) {
+        self.open = None;
+    }
+
+    /// The first entry, unless it is open.
+    pub fn pop_closed(&mut self) -> Option<Vec<(Command, T)>> {
+        if self.open.is_some() && self.entries.len() == 1 {
+            return None;
         }
-        BatchedCommand::AcknowledgeUpdate(c) => {
-            let ids = [
-                c.task.framework.as_str(),
-                c.task.task.as_str(),
-                c.agent.as_str(),
-            ];
-            (1, ids.map(str::len).iter().sum())
-        }
-        BatchedCommand::DeclineOffers(c) => (
-            c.offers.len(),
-            c.framework.as_str().len() + c.offers.len() * OFFER_BYTES,
-        ),
-        BatchedCommand::ReviveOffers(c) => {
-            let roles: usize = c.roles.iter().map(|role| role.len() + FIXED_BYTES).sum();
-            (1, c.framework.as_str().len() + roles)
-        }
+        self.entries.pop_front()
+    }
+
+    /// Whether no command waits.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use regency_state::{DeclineOffers, ReviveOffers};
-    use regency_types::{ClusterId, DurationMs, OfferId};
+    use regency_state::{
+        DeclineOffers, KillTask, Proposal, RaiseFeatureLevel, RescindOffers, ReviveOffers,
+    };
+    use regency_types::{ClusterId, ClusterTime, DurationMs, OfferId, TaskKey, WallTime};
 
     use super::*;
 
-    fn decline(n_offers: u64) -> BatchedCommand {
-        BatchedCommand::DeclineOffers(DeclineOffers {
+    fn decline(n_offers: u64) -> Command {
+        Command::DeclineOffers(DeclineOffers {
             framework: ClusterId(1).framework_id(1),
             offers: (0..n_offers).map(OfferId).collect(),
             refuse_for: DurationMs(0),
         })
     }
 
+    fn kill(task: &str) -> Command {
+        Command::KillTask(KillTask {
+            task: TaskKey {
+                framework: ClusterId(1).framework_id(1),
+                task: TaskId::new(task).unwrap(),
+            },
+            agent: None,
+            grace: None,
+        })
+    }
+
+    /// The positions of the commands in each entry.
+    fn entries(level: u32, commands: Vec<Command>) -> Vec<Vec<usize>> {
+        let mut state = State::default();
+        state.apply(&Proposal {
+            proposed_at: ClusterTime(0),
+            wall: WallTime(0),
+            command: Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
+        });
+        let mut queue = EntryQueue::new(1 << 20);
+        for (position, command) in commands.into_iter().enumerate() {
+            let share = BatchShare::for_command(&command, &state);
+            queue.push(command, share, position);
+        }
+        queue.close();
+        let entries = std::iter::from_fn(|| queue.pop_closed());
+        entries
+            .map(|it| it.into_iter().map(|(_, position)| position).collect())
+            .collect()
+    }
+
     #[test]
     fn a_batch_is_bounded_in_items_and_no_command_overtakes_one_that_did_not_fit() {
-        let mut room = BatchRoom::new(1 << 20);
-        let fits = [300, 199, 2, 0].map(|n| room.take(&decline(n)));
-        assert_eq!(fits, [true, true, false, false]);
+        let commands = [300, 199, 2, 0, 501, 1].map(decline).into();
+        let expected = [vec![0, 1], vec![2, 3], vec![4], vec![5]];
+        assert_eq!(entries(FEATURE_LEVEL_SCALE, commands), expected);
     }
 
     #[test]
     fn a_batch_is_bounded_in_bytes() {
-        let revive = BatchedCommand::ReviveOffers(ReviveOffers {
+        let revive = Command::ReviveOffers(ReviveOffers {
             framework: ClusterId(1).framework_id(1),
             roles: vec!["r".repeat(100_000)],
         });
-        let mut room = BatchRoom::new(16 << 20);
-        assert_eq!([(); 3].map(|()| room.take(&revive)), [true, true, false]);
-        assert!(!BatchRoom::new(64 << 10).take(&revive));
+        assert_eq!(
+            entries(FEATURE_LEVEL_SCALE, vec![revive; 3]),
+            [vec![0, 1], vec![2]]
+        );
+    }
+
+    #[test]
+    fn an_entry_ends_before_a_second_change_of_a_task_and_around_a_command_that_goes_alone() {
+        let rescind = Command::RescindOffers(RescindOffers { offers: Vec::new() });
+        let commands = vec![
+            kill("a"),
+            kill("b"),
+            kill("a"),
+            decline(1),
+            rescind,
+            decline(1),
+        ];
+        let expected = [vec![0, 1], vec![2, 3], vec![4], vec![5]];
+        assert_eq!(entries(FEATURE_LEVEL_SHARED_ENTRIES, commands), expected);
+    }
+
+    #[test]
+    fn a_batch_holds_only_what_all_masters_can_read() {
+        let commands = || vec![decline(1), decline(1), kill("a"), kill("b")];
+        assert_eq!(entries(FEATURE_LEVEL_SCALE - 1, commands()).len(), 4);
+        assert_eq!(
+            entries(FEATURE_LEVEL_SHARED_ENTRIES - 1, commands()).len(),
+            3
+        );
+        assert_eq!(entries(FEATURE_LEVEL_SHARED_ENTRIES, commands()).len(), 1);
     }
 }

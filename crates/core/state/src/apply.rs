@@ -43,15 +43,16 @@ impl State {
 
     /// Applies each command on its own: a refusal does not affect the others.
     fn apply_batch(&mut self, index: u64, batch: &Batch) -> ApplyResult {
-        let mut verdicts = Vec::new();
-        let mut effects = Vec::new();
+        let mut verdicts = Vec::with_capacity(batch.commands.len());
+        let mut all = ApplyResult::done(Vec::new());
         for command in &batch.commands {
-            let applied = self.apply_and_confirm(index, &command.clone().into());
-            debug_assert!(applied.operations.is_empty(), "{command:?}");
+            let applied = self.apply_and_confirm(index, command);
             verdicts.push(applied.verdict);
-            effects.extend(applied.effects);
+            all.effects.extend(applied.effects);
+            all.operations.extend(applied.operations);
         }
-        ApplyResult::ok(Outcome::Batch(verdicts), effects)
+        all.verdict = Ok(Outcome::Batch(verdicts));
+        all
     }
 
     /// Applies all commands, or none if one is refused.

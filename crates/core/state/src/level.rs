@@ -33,12 +33,16 @@
 //! | 18 | in documents, jobs with `clusters`, and runs that are placed in or by a peer cluster |
 //! | 19 | agents that go down only when their instances and attempts have ended, after [`Command::StartMaintenance`]; in documents, apps with `expand` |
 //! | 20 | in documents, the last failures of each app |
+//! | 21 | any command in a [`Command::Batch`] |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 20;
+pub const FEATURE_LEVEL: u32 = 21;
+
+/// The level from which on a batch may hold any command.
+pub const FEATURE_LEVEL_SHARED_ENTRIES: u32 = 21;
 
 /// The level from which on each app stores its last failures.
 pub const FEATURE_LEVEL_FAILURE_HISTORY: u32 = 20;
@@ -188,7 +192,11 @@ impl Command {
             Self::Transaction(c) if !c.claims.is_empty() => FEATURE_LEVEL_POOLS,
             Self::Transaction(_) => FEATURE_LEVEL_TRANSACTIONS,
             Self::UpdatePool(_) => FEATURE_LEVEL_POOLS,
-            Self::Batch(_) => FEATURE_LEVEL_SCALE,
+            Self::Batch(c) if c.commands.iter().all(Self::is_in_first_batches) => FEATURE_LEVEL_SCALE,
+            Self::Batch(c) => {
+                let inner = c.commands.iter().map(Self::feature_level);
+                inner.fold(FEATURE_LEVEL_SHARED_ENTRIES, u32::max)
+            }
             Self::AtomicBatch(c) => {
                 let inner = c.commands.iter().map(Self::feature_level);
                 inner.fold(FEATURE_LEVEL_SHARED_STORE, u32::max)

@@ -82,7 +82,7 @@ pub(super) async fn record_with_writes(
         let commands = vec![Command::WriteDocuments(WriteDocuments { writes }), command];
         command = Command::AtomicBatch(AtomicBatch { commands });
     }
-    let result = tokio::time::timeout(RECORD_WAIT, cx.consensus.propose(command)).await;
+    let result = tokio::time::timeout(RECORD_WAIT, cx.batcher.propose(command)).await;
     // From the outside in: it did not time out, the proposal was committed, and the state machine accepted it.
     let is_recorded = matches!(result, Ok(Ok(Ok(_))));
     if !is_recorded {

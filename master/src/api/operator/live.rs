@@ -137,7 +137,7 @@ impl OperatorContext for LiveContext {
     }
 
     async fn propose_authorized(&self, command: Command) -> Result<Verdict, ProposeError> {
-        self.api.consensus.propose(command).await
+        self.api.batcher.propose(command).await
     }
 
     fn services(&self) -> regency_services::Catalog {

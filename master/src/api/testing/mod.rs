@@ -144,6 +144,7 @@ impl TestMaster {
         let secret_keys =
             crate::secrets::KeyFile::open(flags.credentials.secrets_key_file.as_deref())
                 .expect("a good file");
+        let batcher = crate::batcher::Batcher::new(&consensus);
         let services = crate::services::Services::new(&flags.services);
         let jobs = crate::jobs::Jobs::new(
             &flags,
@@ -161,6 +162,7 @@ impl TestMaster {
         let cx = MasterContext::from(MasterComponents {
             endpoints: crate::endpoints::EndpointFeed::new(&flags.services),
             consensus: consensus.clone(),
+            batcher: batcher.clone(),
             leader: leader.clone(),
             gate: consensus.gate(),
             is_leader_lost: watch::Sender::new(false),
@@ -171,7 +173,7 @@ impl TestMaster {
             scaling: crate::scaling::Scaling::new(&flags).expect("the flags name no files"),
             secret_keys,
             credentials: flags.credentials.clone(),
-            writes: crate::write_queue::WriteQueues::start(&consensus, &services, &jobs),
+            writes: crate::write_queue::WriteQueues::start(&batcher, &services, &jobs),
             unreadable_documents: Default::default(),
             jobs,
             clock,
@@ -209,7 +211,7 @@ impl TestMaster {
         let clock = Arc::clone(&cx.clock);
         let frameworks = duties(&cx);
         regency_runtime::spawn(supervise(
-            consensus.clone(),
+            batcher,
             clock,
             leader_config,
             frameworks,

@@ -106,7 +106,7 @@ pub(super) async fn commit_audit_record(
         object,
         command: None,
     };
-    match leader.consensus.propose(Command::Audited(record)).await {
+    match leader.propose(Command::Audited(record)).await {
         Ok(verdict) => verdict.map(drop).map_err(WorkloadError::unavailable),
         Err(ProposeError::NotLeader { .. }) => Err(WorkloadError::LeadershipLost),
         Err(error) => Err(WorkloadError::unavailable(error)),

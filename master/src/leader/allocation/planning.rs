@@ -34,6 +34,8 @@ pub(super) struct RoundPlan {
     /// The planner's result; its offers were moved to `offers`.
     pub(super) plan: Plan,
     pub(super) offers: Vec<OfferPlan>,
+    /// Whether the round was planned during the commit of a REVIVE or SUBSCRIBE, so that its offers need not wait for it.
+    pub(super) follows_pending_call: bool,
 }
 
 /// The state that is carried from one allocation round to the next.
@@ -77,6 +79,7 @@ impl AllocationRounds {
         // Pending REVIVE and SUBSCRIBE calls are applied to a copy of the state, so that planning need not wait for
         // their commit.
         let mut state = with_pending_revives(leader.state().state.clone(), &round.revives);
+        let follows_pending_call = subscription.is_some() || !round.revives.is_empty();
         let new_framework =
             subscription.and_then(|call| apply_pending_subscription(&mut state, &call));
         let is_attached = |agent: &AgentId| leader.attachments.is_attached(agent);
@@ -119,6 +122,7 @@ impl AllocationRounds {
         RoundPlan {
             plan,
             offers: allocation::plans(&state, offers),
+            follows_pending_call,
         }
     }
 

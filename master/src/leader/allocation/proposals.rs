@@ -21,10 +21,10 @@ const REFUSAL_PAUSE: Duration = Duration::from_millis(50);
 pub(super) async fn commit(leader: &Leader, round: RoundPlan) -> Option<Duration> {
     let has_transaction = !round.plan.claims.is_empty() || !round.plan.preemptions.is_empty();
     let is_refused = match &leader.config.engines {
-        Some(engines) if has_transaction => !engines.commit(&round.plan).await,
+        Some(engines) if has_transaction => !engines.commit(&leader.batcher, &round.plan).await,
         _ => false,
     };
-    issue_offers(leader, round.offers).await;
+    issue_offers(leader, round.offers, round.follows_pending_call).await;
     if is_refused {
         Some(REFUSAL_PAUSE)
     } else {
@@ -33,7 +33,7 @@ pub(super) async fn commit(leader: &Leader, round: RoundPlan) -> Option<Duration
 }
 
 /// Proposes the offers of a round. While the leader is backed up, entries after the first are withheld.
-async fn issue_offers(leader: &Leader, plans: Vec<OfferPlan>) {
+async fn issue_offers(leader: &Leader, plans: Vec<OfferPlan>, follows_pending_call: bool) {
     let timeout = leader.config.offer_timeout.unwrap_or(OFFER_TIMEOUT);
     let timeout = DurationMs(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
     let entries = allocation::entries(plans, Some(timeout));
@@ -44,7 +44,11 @@ async fn issue_offers(leader: &Leader, plans: Vec<OfferPlan>) {
         }
         let proposal_start = Instant::now();
         let command = Command::IssueOffers(entry);
-        let result = leader.consensus.propose(command).await;
+        let proposal = leader.propose(command);
+        if follows_pending_call {
+            leader.batcher.flush();
+        }
+        let result = proposal.await;
         record_stage("commit", proposal_start.elapsed());
         match result {
             Ok(Ok(Outcome::OffersIssued { offers, n_skipped })) => {

@@ -4,14 +4,14 @@ use regency_resources::Milli;
 use regency_state::model::OperationKind;
 use regency_state::{
     AcceptOffers, AcknowledgeOperation, AcknowledgeUpdate, AdoptAgent, AgentDrained,
-    AnswerInverseOffers, ApplyOperation, ApplyReports, Audited, Batch, BatchedCommand, BeginTerm,
-    ChangeCluster, ClearSuspicion, Command, ConversionSpec, DeactivateAgent, DeclineOffers,
-    DocumentWrite, DrainAgent, EndExecutors, ExecutorExit, ExecutorSpec, ExpireFilters,
-    ExpireFramework, ExpireOffers, Feedback, ForgetAgents, FrameworkDisconnected, InvalidOperation,
-    InventoryTask, IssueInverseOffers, IssueOffers, KillTask, LastStatus, LaunchSpec,
-    MarkAgentGone, MarkAgentUnreachable, OfferPlan, Operation, PrepareInventory, QuotaConfig,
-    RaiseFeatureLevel, ReactivateAgent, RecordLeaderChange, RecoveredFramework, RegisterAgent,
-    RemoveQuota, RemoveSecrets, ReportStateHash, ReportedExecutor, ReportedUpdate, ReregisterAgent,
+    AnswerInverseOffers, ApplyOperation, ApplyReports, Audited, Batch, BeginTerm, ChangeCluster,
+    ClearSuspicion, Command, ConversionSpec, DeactivateAgent, DeclineOffers, DocumentWrite,
+    DrainAgent, EndExecutors, ExecutorExit, ExecutorSpec, ExpireFilters, ExpireFramework,
+    ExpireOffers, Feedback, ForgetAgents, FrameworkDisconnected, InvalidOperation, InventoryTask,
+    IssueInverseOffers, IssueOffers, KillTask, LastStatus, LaunchSpec, MarkAgentGone,
+    MarkAgentUnreachable, OfferPlan, Operation, PrepareInventory, QuotaConfig, RaiseFeatureLevel,
+    ReactivateAgent, RecordLeaderChange, RecoveredFramework, RegisterAgent, RemoveQuota,
+    RemoveSecrets, ReportStateHash, ReportedExecutor, ReportedUpdate, ReregisterAgent,
     RescindOffers, ResourceOperation, ResyncAgent, ResyncExecutors, ReviveOffers, SetEvacuation,
     SetQuota, ShutdownExecutor, StartMaintenance, StopMaintenance, SubscribeFramework,
     SuppressOffers, SuspectAgents, TakeInventory, TaskReport, TaskSpec, TeardownFramework,
@@ -270,14 +270,10 @@ fn prepare_inventory(rng: &mut Rng) -> PrepareInventory {
     }
 }
 
-fn batched_command(rng: &mut Rng) -> BatchedCommand {
-    loop {
-        // Batches hold only kinds that are older than they are.
-        let place = rng.index(kind_index(&Command::Batch(Batch::default())));
-        if let Ok(command) = command(rng, place).try_into() {
-            return command;
-        }
-    }
+fn batched_command(rng: &mut Rng) -> Command {
+    // The kinds before batches, so that the recursion ends.
+    let place = rng.index(kind_index(&Command::Batch(Batch::default())));
+    command(rng, place)
 }
 
 fn transaction(rng: &mut Rng) -> Transaction {

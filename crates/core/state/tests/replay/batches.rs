@@ -1,6 +1,6 @@
 //! Tests of two shortcuts of the leader on random histories: batches, and REVIVE calls without an entry.
 
-use regency_state::{Batch, BatchedCommand, Command, Outcome, Proposal, ReviveOffers, State};
+use regency_state::{Batch, Command, Outcome, Proposal, ReviveOffers, State};
 use regency_state_testkit::Workload;
 
 const N_HISTORIES: u64 = 40;
@@ -22,14 +22,13 @@ fn for_each_step(mut check: impl FnMut(&State, &Proposal)) {
 #[test]
 fn a_batch_does_what_its_commands_do_one_by_one() {
     let mut start = State::default();
-    let mut commands = Vec::<BatchedCommand>::new();
+    let mut commands = Vec::<Command>::new();
     let mut n_mixed = 0;
     for_each_step(|state, proposal| {
         if commands.is_empty() {
             start = state.clone();
         }
-        // The commands in between are left out, so some of these are refused.
-        commands.extend(BatchedCommand::try_from(proposal.command.clone()));
+        commands.push(proposal.command.clone());
         if commands.len() < 4 {
             return;
         }
@@ -41,7 +40,7 @@ fn a_batch_does_what_its_commands_do_one_by_one() {
         let mut verdicts = Vec::new();
         let mut effects = Vec::new();
         for command in &commands {
-            let applied = single.apply(&at_same_time(command.clone().into()));
+            let applied = single.apply(&at_same_time(command.clone()));
             verdicts.push(applied.verdict);
             effects.extend(applied.effects);
         }

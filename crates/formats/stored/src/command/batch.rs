@@ -1,7 +1,7 @@
 //! Stored protobuf form of batches, which put several commands into one log entry.
 
-use regency_state::{AtomicBatch, Batch, BatchedCommand};
-use regency_stored_field::{Stored, StoredError, load_all, required_oneof, store_all};
+use regency_state::{AtomicBatch, Batch, Command};
+use regency_stored_field::{Stored, StoredError, required_oneof};
 
 use crate::proto;
 use crate::proto::batch::item::Command as Proto;
@@ -9,50 +9,57 @@ use crate::proto::batch::item::Command as Proto;
 impl Stored<proto::Batch> for Batch {
     fn store(&self) -> proto::Batch {
         proto::Batch {
-            commands: store_all(&self.commands),
+            commands: self.commands.iter().map(store_item).collect(),
         }
     }
 
     fn load(message: proto::Batch) -> Result<Self, StoredError> {
         Ok(Self {
-            commands: load_all(message.commands)?,
+            commands: message
+                .commands
+                .into_iter()
+                .map(load_item)
+                .collect::<Result<_, _>>()?,
         })
     }
 }
 
-impl Stored<proto::batch::Item> for BatchedCommand {
-    fn store(&self) -> proto::batch::Item {
-        let command = match self {
-            Self::ApplyReports(c) => Proto::ApplyReports(c.store()),
-            Self::AcknowledgeUpdate(c) => Proto::AcknowledgeUpdate(c.store()),
-            Self::DeclineOffers(c) => Proto::DeclineOffers(c.store()),
-            Self::ReviveOffers(c) => Proto::ReviveOffers(c.store()),
-        };
-        proto::batch::Item {
-            command: Some(command),
-        }
+fn store_item(command: &Command) -> proto::batch::Item {
+    let command = match command {
+        Command::ApplyReports(c) => Proto::ApplyReports(c.store()),
+        Command::AcknowledgeUpdate(c) => Proto::AcknowledgeUpdate(c.store()),
+        Command::DeclineOffers(c) => Proto::DeclineOffers(c.store()),
+        Command::ReviveOffers(c) => Proto::ReviveOffers(c.store()),
+        other => Proto::Other(store_inner(other)),
+    };
+    proto::batch::Item {
+        command: Some(command),
     }
+}
 
-    fn load(message: proto::batch::Item) -> Result<Self, StoredError> {
-        Ok(
-            match required_oneof(message.command, "Batch.Item.command")? {
-                Proto::ApplyReports(m) => Self::ApplyReports(Stored::load(m)?),
-                Proto::AcknowledgeUpdate(m) => Self::AcknowledgeUpdate(Stored::load(m)?),
-                Proto::DeclineOffers(m) => Self::DeclineOffers(Stored::load(m)?),
-                Proto::ReviveOffers(m) => Self::ReviveOffers(Stored::load(m)?),
-            },
-        )
+fn load_item(message: proto::batch::Item) -> Result<Command, StoredError> {
+    Ok(
+        match required_oneof(message.command, "Batch.Item.command")? {
+            Proto::ApplyReports(m) => Command::ApplyReports(Stored::load(m)?),
+            Proto::AcknowledgeUpdate(m) => Command::AcknowledgeUpdate(Stored::load(m)?),
+            Proto::DeclineOffers(m) => Command::DeclineOffers(Stored::load(m)?),
+            Proto::ReviveOffers(m) => Command::ReviveOffers(Stored::load(m)?),
+            Proto::Other(m) => super::load(required_oneof(m.command, "Batch.Item.other")?)?,
+        },
+    )
+}
+
+fn store_inner(command: &Command) -> proto::Proposal {
+    proto::Proposal {
+        command: Some(super::store(command)),
+        ..proto::Proposal::default()
     }
 }
 
 impl Stored<proto::AtomicBatch> for AtomicBatch {
     fn store(&self) -> proto::AtomicBatch {
-        let commands = self.commands.iter().map(|command| proto::Proposal {
-            command: Some(super::store(command)),
-            ..proto::Proposal::default()
-        });
         proto::AtomicBatch {
-            commands: commands.collect(),
+            commands: self.commands.iter().map(store_inner).collect(),
         }
     }
 

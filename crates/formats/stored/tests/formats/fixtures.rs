@@ -52,6 +52,18 @@ fn commands_of_version_1_are_read() {
 }
 
 #[test]
+fn batches_of_level_21_are_read() {
+    let names = ["accept_offers", "apply_reports", "kill_task", "transaction"];
+    let mut commands = samples::commands();
+    commands.retain(|it| names.contains(&it.name()));
+    let batch = regency_state::Command::Batch(regency_state::Batch { commands });
+    assert_eq!(
+        decode_proposal(&read("command-batch-any.bin")),
+        Ok(samples::proposal(batch))
+    );
+}
+
+#[test]
 fn withdrawals_of_level_16_are_read() {
     assert_eq!(
         decode_proposal(&read("command-transaction-withdrawal.bin")),

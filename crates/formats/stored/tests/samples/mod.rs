@@ -431,7 +431,8 @@ pub(crate) fn commands() -> Vec<Command> {
     all.push(pools::update_pool());
     let commands = all
         .iter()
-        .filter_map(|it| it.clone().try_into().ok())
+        .filter(|it| it.is_in_first_batches())
+        .cloned()
         .collect();
     all.push(Command::Batch(regency_state::Batch { commands }));
     all.push(Command::SetEvacuation(regency_state::SetEvacuation {

@@ -1,0 +1,103 @@
+//! Batches in the model test: the entries that a leader makes of the proposals in flight must do what those do one by
+//! one, and hide none of their events.
+//!
+//! The model's log then still commits single proposals, since its other checks judge one command at a time.
+
+use std::collections::BTreeSet;
+
+use regency_leader_core::batching::{BatchShare, EntryQueue};
+use regency_state::{
+    Batch, Change, Command, FEATURE_LEVEL, Outcome, Proposal, RaiseFeatureLevel, State,
+};
+use regency_types::{Generation, TaskKey, TaskState};
+
+use super::log::{Log, brief};
+use crate::invariants::{CheckResult, Violation};
+
+const PROPOSAL_BYTES_MAX: usize = 1 << 20;
+
+impl Log {
+    pub(super) fn check_batches(&self) -> CheckResult {
+        let [_, .., last] = &self.in_flight[..] else {
+            return Ok(());
+        };
+        let at_same_time = |command| Proposal {
+            proposed_at: last.proposal.proposed_at,
+            wall: last.proposal.wall,
+            command,
+        };
+        // The model raises the level only for built-in frameworks.
+        let mut single = self.state.clone();
+        single.apply(&at_same_time(Command::RaiseFeatureLevel(
+            RaiseFeatureLevel {
+                level: FEATURE_LEVEL,
+            },
+        )));
+        let mut queue = EntryQueue::new(PROPOSAL_BYTES_MAX);
+        for (position, pending) in self.in_flight.iter().enumerate() {
+            let command = &pending.proposal.command;
+            queue.push(
+                command.clone(),
+                BatchShare::for_command(command, &single),
+                position,
+            );
+        }
+        queue.close();
+        let entries = Vec::from_iter(std::iter::from_fn(|| queue.pop_closed()));
+        if entries.len() == self.in_flight.len() {
+            return Ok(());
+        }
+
+        let mut arrivals = self.in_flight.iter().enumerate();
+        for entry in entries {
+            let before = single.clone();
+            let (commands, positions): (Vec<_>, Vec<_>) = entry.into_iter().unzip();
+            let names = || Vec::from_iter(commands.iter().map(brief)).join(", ");
+            let mut verdicts = Vec::new();
+            let mut events = BTreeSet::new();
+            for (position, pending) in arrivals.by_ref().take(commands.len()) {
+                let earlier = single.clone();
+                let applied = single.apply(&at_same_time(pending.proposal.command.clone()));
+                verdicts.push((position, applied.verdict));
+                events.extend(task_events(&earlier, &single));
+            }
+            let mut batched = before.clone();
+            let batch = Command::Batch(Batch {
+                commands: commands.clone(),
+            });
+            let has_same_verdicts = match batched.apply(&at_same_time(batch)).verdict {
+                Ok(Outcome::Batch(own)) => {
+                    let mut own = Vec::from_iter(positions.into_iter().zip(own));
+                    own.sort_by_key(|(position, _)| *position);
+                    own == verdicts
+                }
+                _ => false,
+            };
+            if !has_same_verdicts || batched != single {
+                let what = format!(
+                    "a batch does not do what its commands do in their order: {}",
+                    names()
+                );
+                return Err(Violation::new("I12", what));
+            }
+            if let Some(hidden) = events.difference(&task_events(&before, &batched)).next() {
+                let what = format!("a batch hides the event {hidden:?}: {}", names());
+                return Err(Violation::new("I12", what));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn task_events(before: &State, after: &State) -> BTreeSet<(TaskKey, Generation, TaskState)> {
+    let tasks = after
+        .changes_since(before)
+        .into_iter()
+        .filter_map(|change| match change {
+            Change::TaskAdded(task) | Change::TaskUpdated { after: task, .. } => Some(task),
+            _ => None,
+        });
+    tasks
+        .map(|it| (it.key.clone(), it.generation, it.state))
+        .collect()
+}
