@@ -1,7 +1,7 @@
-//! Batches in the model test: the entries that a leader makes of the proposals in flight must do what those do one by
-//! one, and hide none of their events.
+//! Batches in the model test: had some committed proposals waited together, the entries that a leader makes of them
+//! must do what they do one by one, and hide none of their events.
 //!
-//! The model's log then still commits single proposals, since its other checks judge one command at a time.
+//! The model's log commits single proposals, since its other checks judge one command at a time.
 
 use std::collections::BTreeSet;
 
@@ -17,25 +17,27 @@ use crate::invariants::{CheckResult, Violation};
 const PROPOSAL_BYTES_MAX: usize = 1 << 20;
 
 impl Log {
-    pub(super) fn check_batches(&self) -> CheckResult {
-        let [_, .., last] = &self.in_flight[..] else {
+    /// Checks the last `n` entries, which follow the state `earlier`.
+    pub(super) fn check_batches(&self, n: usize) -> CheckResult {
+        let waiting = &self.entries[self.entries.len().saturating_sub(n)..];
+        let [_, .., (last, _)] = waiting else {
             return Ok(());
         };
         let at_same_time = |command| Proposal {
-            proposed_at: last.proposal.proposed_at,
-            wall: last.proposal.wall,
+            proposed_at: last.proposed_at,
+            wall: last.wall,
             command,
         };
         // The model raises the level only for built-in frameworks.
-        let mut single = self.state.clone();
+        let mut single = self.earlier.clone();
         single.apply(&at_same_time(Command::RaiseFeatureLevel(
             RaiseFeatureLevel {
                 level: FEATURE_LEVEL,
             },
         )));
         let mut queue = EntryQueue::new(PROPOSAL_BYTES_MAX);
-        for (position, pending) in self.in_flight.iter().enumerate() {
-            let command = &pending.proposal.command;
+        for (position, (proposal, _)) in waiting.iter().enumerate() {
+            let command = &proposal.command;
             queue.push(
                 command.clone(),
                 BatchShare::for_command(command, &single),
@@ -44,20 +46,20 @@ impl Log {
         }
         queue.close();
         let entries = Vec::from_iter(std::iter::from_fn(|| queue.pop_closed()));
-        if entries.len() == self.in_flight.len() {
+        if entries.len() == waiting.len() {
             return Ok(());
         }
 
-        let mut arrivals = self.in_flight.iter().enumerate();
+        let mut arrivals = waiting.iter().enumerate();
         for entry in entries {
             let before = single.clone();
             let (commands, positions): (Vec<_>, Vec<_>) = entry.into_iter().unzip();
             let names = || Vec::from_iter(commands.iter().map(brief)).join(", ");
             let mut verdicts = Vec::new();
             let mut events = BTreeSet::new();
-            for (position, pending) in arrivals.by_ref().take(commands.len()) {
+            for (position, (proposal, _)) in arrivals.by_ref().take(commands.len()) {
                 let earlier = single.clone();
-                let applied = single.apply(&at_same_time(pending.proposal.command.clone()));
+                let applied = single.apply(&at_same_time(proposal.command.clone()));
                 verdicts.push((position, applied.verdict));
                 events.extend(task_events(&earlier, &single));
             }

@@ -60,7 +60,7 @@ pub struct Log {
     pub in_flight: Vec<PendingProposal>,
     /// The term of the newest committed entry.
     pub term: Term,
-    /// The state some entries ago, for a defect.
+    /// The state some entries ago, for the check of batches and for a defect.
     pub earlier: State,
     n_proposed: u64,
 }

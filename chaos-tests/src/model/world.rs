@@ -20,6 +20,9 @@ use super::log::{Caller, Log, PendingProposal, brief};
 use super::op::{Kind, Op};
 use crate::invariants::{CheckResult, Entry, Evidence, Invariants, Violation};
 
+/// The most entries between `Log::earlier` and the newest state.
+const EARLIER_ENTRIES_MAX: usize = 3;
+
 const CLUSTER: ClusterId = ClusterId(7);
 /// The number of ids that one agent can generate.
 pub(super) const IDS: u128 = 1_000_000;
@@ -226,7 +229,8 @@ impl World {
 
     /// Commits a proposal and returns its verdict.
     pub(super) fn append(&mut self, entry: &PendingProposal) -> CheckResult<Verdict> {
-        if self.log.entries.len().is_multiple_of(3) {
+        if self.log.entries.len().is_multiple_of(EARLIER_ENTRIES_MAX) {
+            self.log.check_batches(EARLIER_ENTRIES_MAX)?;
             self.log.earlier = self.log.state.clone();
         }
         let before = self.log.state.clone();
@@ -292,7 +296,6 @@ impl World {
 
     /// Commits all proposals in flight, and their immediate consequences.
     pub(super) fn commit_all(&mut self, order: u32) -> CheckResult {
-        self.log.check_batches()?;
         let n = self.log.in_flight.len();
         for k in 0..n {
             let left = self.log.in_flight.len();
