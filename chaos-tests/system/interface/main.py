@@ -91,7 +91,8 @@ def check(program: str) -> int:
     for subject, lost in facts.difference(promised, session.seen).items():
         faults.append("\n    ".join([f"`{subject}` no longer gives:", *sorted(lost)]))
     faults += [f"no step runs `{command} --json`" for command in unvisited_commands(session.seen)]
-    assert not faults, "\n".join(["scripts for a release would break", *faults])
+    # A summary of the gate has only the first line.
+    assert not faults, "scripts for a release would break: " + "\n".join(faults)
     print(f"{sum(map(len, promised.values()))} facts of {len(promised)} commands, routes and tasks hold")
     return 0
 

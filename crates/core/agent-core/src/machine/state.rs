@@ -13,6 +13,7 @@ use bytes::Bytes;
 use regency_types::{Generation, TaskState};
 
 use super::connection::{Connection, REPORT_HOLD_MS};
+use super::reports;
 use super::timing::{HealthCheckState, KillTimer, SubscriptionDeadline, Timing};
 use super::update_draft::UpdateDraft;
 use crate::durable::{DurableState, Record, Task, TaskPhase};
@@ -193,8 +194,18 @@ impl Core {
         &mut self,
         id: &LaunchId,
         state: TaskState,
-        cx: &Cx<'_>,
+        cx: &mut Cx<'_>,
     ) -> u64 {
+        let task = self.durable.tasks.get(id);
+        let left = task.filter(|it| it.reported_state() != state);
+        // The masters take a task's history from its reports, so none is replaced while it is held back.
+        if let Some(report_seq) = left.map(|it| it.report_seq)
+            && let Some(attached) = self.connection.attached_mut()
+            && report_seq > attached.sent_report_seq
+            && attached.reports_held_until_ms.take().is_some()
+        {
+            reports::flush(self, cx);
+        }
         let task = self.durable.tasks.get(id);
         let may_wait = !state.is_terminal() && task.is_some_and(|it| !it.updates.is_empty());
         let held_until_ms = self

@@ -157,11 +157,12 @@ fn a_report_without_a_new_update_waits_briefly_for_the_acknowledgement() {
     let reported = take_reported_states(&mut bench);
     assert_eq!(reported, [("TASK_STARTING", "TASK_RUNNING")]);
 
-    // An end frees resources, so it never waits.
+    // An end frees resources, so it never waits. The masters still learn that the task ran.
     let (mut bench, id) = started();
     bench.input(Input::Ended(id, Exit::Exited(0), None));
     let reported = take_reported_states(&mut bench);
-    assert_eq!(reported, [("TASK_STARTING", "TASK_FINISHED")]);
+    let latest: Vec<_> = reported.into_iter().map(|(_, latest)| latest).collect();
+    assert_eq!(latest, ["TASK_RUNNING", "TASK_FINISHED"]);
 }
 
 #[test]
