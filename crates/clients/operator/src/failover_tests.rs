@@ -114,6 +114,21 @@ async fn a_write_goes_neither_to_a_frozen_master_nor_to_another_cluster() {
 }
 
 #[tokio::test]
+async fn a_read_does_not_move_to_a_master_that_waits_to_be_added() {
+    let own = cluster("a", 1).await;
+    let waiting = MockMaster::start().await;
+    let status = json!({"node_id": 9, "term": 0, "role": "learner", "members": []});
+    waiting.status.send_replace(status);
+    let client = client(&[&own[0], &waiting, &own[1]]);
+    client.status().await.unwrap();
+    own[0].freeze();
+    assert_eq!(
+        second_master(&client, &own[0], RequestKind::Read).await,
+        own[1].address
+    );
+}
+
+#[tokio::test]
 async fn a_read_and_a_stream_leave_a_frozen_follower_that_was_the_only_address() {
     let own = cluster("a", 1).await;
     let client = client(&[&own[1]]);

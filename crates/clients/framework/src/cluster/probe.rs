@@ -32,6 +32,8 @@ enum ProbeRank {
     RestoredCluster,
     /// A response without a status, such as a refusal.
     NoStatus,
+    /// The status of a master that waits to be added. It would answer every read as if the cluster were empty.
+    NotJoined,
     /// A status that is not known to be of the same cluster as the first configured address.
     Unverified,
     /// A status of this cluster, or a refusal that is final. It ends the search.
@@ -52,6 +54,12 @@ impl Probe {
     #[must_use]
     pub fn has_response(&self) -> bool {
         self.result.is_ok() || Denial::of(&self.result).is_some()
+    }
+
+    /// Whether a master responded that belongs to a cluster.
+    pub(super) fn is_from_member(&self) -> bool {
+        let status = self.status.as_ref();
+        status.is_some_and(|it| it.cluster_id.is_some() || !it.members.is_empty())
     }
 }
 
@@ -112,6 +120,9 @@ impl ClusterView {
                 _ => ProbeRank::NoResponse,
             };
         };
+        if !probe.is_from_member() {
+            return ProbeRank::NotJoined;
+        }
         let has_master_at = |address: &String| {
             *address == probe.address || status.members.iter().any(|member| member.http == *address)
         };

@@ -33,7 +33,7 @@ impl ClusterView {
                 let mut others = self.addresses();
                 others.retain(|address| address != master);
                 let probe = self.first_response(&others, PING_TIMEOUT).await?;
-                probe.status.is_some().then_some(probe.address)
+                probe.is_from_member().then_some(probe.address)
             };
             tokio::select! {
                 biased;

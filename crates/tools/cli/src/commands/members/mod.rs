@@ -259,9 +259,10 @@ async fn replace(
     new: &Peer,
     change: &VoterChangeFlags,
 ) -> anyhow::Result<Parsed<Membership>> {
-    let members = operator.members().await?;
+    // Only the leader's list shows that a master is missing.
+    let members = operator.health().await?.body.membership;
     anyhow::ensure!(
-        members.body.members.iter().any(|member| member.id == old),
+        members.members.iter().any(|member| member.id == old),
         "master {old} is not a member of this cluster, nothing was changed; see 'regency members \
          list'"
     );
