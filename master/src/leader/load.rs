@@ -86,7 +86,8 @@ impl LeaderLoad {
 impl Leader {
     pub(crate) fn ping_schedule(&self) -> PingSchedule {
         let n_agents = self.load.n_agents_max.load(Relaxed);
-        PingSchedule::for_cluster(n_agents, self.config.agent_timeout)
+        let n_processors = crate::rpc::n_serving_processors();
+        PingSchedule::for_cluster(n_agents, self.config.agent_timeout, n_processors)
     }
 
     /// The part of the time since `since_ms` in which this leader could not have received messages from agents.

@@ -15,7 +15,7 @@ const TIMEOUT_FIRST: Duration = Duration::from_secs(2);
 /// The timeout is doubled up to this for a master that did not answer. A new agent begins with it.
 const DOUBLED_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 /// Agents that lose their leader spread their return over some time. The timeout grows by this multiple of that time.
-const REATTACH_SPREADS: u32 = 3;
+const REATTACH_SPREADS: u32 = 6;
 /// The timeout of a new agent at a busy leader. The agent cannot know how many others register, and has no tasks that
 /// waiting endangers.
 pub(super) const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -92,7 +92,7 @@ mod tests {
                 .as_millis()
         };
         assert_eq!(
-            [0, 400, 2_000, 8_000].map(timeout_ms),
+            [0, 200, 1_000, 4_000].map(timeout_ms),
             [2_000, 3_200, 8_000, 8_000]
         );
     }

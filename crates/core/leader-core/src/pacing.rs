@@ -2,7 +2,7 @@
 //! registrations, and offers per round under overload.
 //!
 //! For example, 2,000 agents with an agent timeout of 75 s are pinged every 4 s, and give up a stream after 14 s of
-//! silence. If they lose their leader, they spread their returns over 400 ms.
+//! silence. If they lose a leader that serves them on two processors, they spread their returns over 200 ms.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const PING_INTERVAL_MAX: Duration = Duration::from_secs(8);
 const PINGS_PER_SECOND: usize = 500;
 /// An agent is pinged at least this often before it is marked unreachable.
 const PINGS_PER_AGENT_TIMEOUT: u32 = 12;
-/// Agents of a lost leader look for the next one at this rate.
-const RETURNS_PER_SECOND: usize = 5000;
+/// Agents of a lost leader look for the next one at this rate, for each processor on which a master serves them.
+const RETURNS_PER_PROCESSOR_SECOND: usize = 5000;
 /// The longest spacing between the retries of two agents whose registrations were deferred.
 const REGISTRATION_INTERVAL_MAX: Duration = Duration::from_micros(600);
 /// The longest retry delay that agents accept.
@@ -40,9 +40,10 @@ pub struct PingSchedule {
 }
 
 impl PingSchedule {
-    /// For a cluster of this size, whose agents are marked unreachable after `agent_timeout`.
+    /// For a cluster of this size, whose agents are marked unreachable after `agent_timeout`, and are served on
+    /// `n_processors`.
     #[must_use]
-    pub fn for_cluster(n_agents: usize, agent_timeout: Duration) -> Self {
+    pub fn for_cluster(n_agents: usize, agent_timeout: Duration, n_processors: usize) -> Self {
         let longest = agent_timeout / PINGS_PER_AGENT_TIMEOUT;
         let longest = longest.clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX);
         let seconds_to_ping_all = n_agents / PINGS_PER_SECOND;
@@ -50,7 +51,7 @@ impl PingSchedule {
             Duration::from_secs(seconds_to_ping_all as u64).clamp(PING_INTERVAL_MIN, longest);
         // The count is rounded down to a multiple of 500, so that the agents of a smaller cluster return without delay.
         let n_agents_rounded = n_agents - n_agents % PINGS_PER_SECOND;
-        let spread_ms = n_agents_rounded * 1000 / RETURNS_PER_SECOND;
+        let spread_ms = n_agents_rounded * 1000 / RETURNS_PER_PROCESSOR_SECOND / n_processors;
         Self {
             interval,
             // Three intervals in a small cluster, and nearly four in a large one.
@@ -144,7 +145,7 @@ mod tests {
     #[test]
     fn pings_get_rarer_with_size_but_never_too_rare_for_the_agent_timeout() {
         let times = |n_agents, timeout_s| {
-            let schedule = PingSchedule::for_cluster(n_agents, Duration::from_secs(timeout_s));
+            let schedule = PingSchedule::for_cluster(n_agents, Duration::from_secs(timeout_s), 1);
             [
                 schedule.interval,
                 schedule.timeout,
@@ -157,5 +158,19 @@ mod tests {
         assert_eq!(times(10_000, 75), [6_250, 23_000, 2_000]);
         assert_eq!(times(10_000, 10), [2_000, 6_000, 2_000]);
         assert_eq!(times(40_000, 3_600), [8_000, 30_000, 8_000]);
+    }
+
+    #[test]
+    fn agents_return_sooner_to_a_larger_master() {
+        let spread_ms = |n_agents, n_processors| {
+            let schedule = PingSchedule::for_cluster(n_agents, Duration::MAX, n_processors);
+            schedule.reattach_spread.as_millis()
+        };
+        assert_eq!(
+            [1, 2, 8].map(|n| spread_ms(40_000, n)),
+            [8_000, 4_000, 1_000]
+        );
+        // Agents take a spread of zero for a small cluster.
+        assert_eq!([499, 500].map(|n| spread_ms(n, 8)), [0, 12]);
     }
 }
