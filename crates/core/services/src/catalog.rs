@@ -301,7 +301,6 @@ impl Catalog {
 /// A service with its newest definition, if it has one and the caller may see it.
 fn visible<'a>(service: &'a Service, rights: &dyn Rights) -> Option<(&'a Service, &'a Definition)> {
     let definition = service.definition()?;
-    rights
-        .may_view(Some(&definition.app.run_as()))
-        .then_some((service, definition))
+    let may_view = rights.may_view(None) || rights.may_view(Some(&definition.app.run_as()));
+    may_view.then_some((service, definition))
 }

@@ -28,8 +28,11 @@ impl Service {
     /// Returns the orphans of an app that has no definition, and nothing for any other app. Instances from before a
     /// deletion of the app are left out, because that deletion kills them.
     pub(crate) fn orphans(&self) -> impl Iterator<Item = &Instance> {
-        let instances_if_undefined = self.is_undefined().then(|| self.instances.values());
-        instances_if_undefined
+        // Only an adopted instance can be newer than the last revision.
+        let is_deleted = matches!(self.history.get_max(), Some((_, Revision::Deleted(_))));
+        let may_have_any = self.is_undefined() && (!is_deleted || self.instances.n_adopted > 0);
+        may_have_any
+            .then(|| self.instances.values())
             .into_iter()
             .flatten()
             .map(|it| &**it)

@@ -36,6 +36,7 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Pro
     let mut all = Vec::new();
     // The instances whose volumes are being destroyed at a user's request.
     let wiped = catalog.wiped_instances();
+    let may_view_all = rights.may_view(None);
     for service in catalog.services.values() {
         let id = service.id.as_str();
         // Leftover instances and volumes may have another user than the app, or no app at all. These two functions
@@ -45,7 +46,7 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Pro
         if let Some(message) = leftovers {
             all.push(problem("service-orphans", id, message));
         }
-        if !rights.may_view(service.run_as().as_ref()) {
+        if !may_view_all && !rights.may_view(service.run_as().as_ref()) {
             continue;
         }
         if let Some(reason) = service.hold_reason() {
