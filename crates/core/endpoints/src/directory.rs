@@ -4,36 +4,63 @@
 //! target is one app, or a *VIP*: a virtual address that the labels of apps declare.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use imbl::OrdMap;
 use regency_api::endpoints::{PublishedApp, StablePort};
-use regency_services::Catalog;
+use regency_routing::Publication;
+use regency_services::{Catalog, Service};
 use regency_workload::stable_ports::{self, PortTable, PortTarget};
 
 use crate::vips::{self, VipKey};
 
 #[derive(Debug)]
 pub(crate) struct Directory {
-    pub(crate) apps: BTreeMap<String, PublishedApp>,
+    pub(crate) apps: OrdMap<String, Arc<PublishedApp>>,
     pub(crate) stable_ports: BTreeMap<u16, StablePort>,
 }
 
 impl Directory {
     pub(crate) fn read(catalog: &Catalog, has_acls: bool) -> Self {
-        let apps = catalog
-            .publications(has_acls)
-            .map(|(service, publication)| {
-                let app = PublishedApp {
-                    id: service.id.to_string(),
-                    dns_names: publication.dns_names,
-                    routes: publication.routes,
-                };
-                (app.id.clone(), app)
-            });
+        let publications = catalog.publications(has_acls);
         Self {
-            apps: apps.collect(),
+            apps: OrdMap::from_iter(publications.map(|(service, it)| entry(service, it))),
             stable_ports: read_ports(catalog),
         }
     }
+
+    /// The directory of `after`, if this is that of `before`.
+    pub(crate) fn updated(&self, [before, after]: [&Catalog; 2], has_acls: bool) -> Self {
+        let Some(changed) = after.publications_changed_since(before) else {
+            return Self::read(after, has_acls);
+        };
+        let mut apps = self.apps.clone();
+        for id in &changed {
+            match after.service(id).filter(|it| it.publisher().is_some()) {
+                Some(service) => {
+                    apps.extend([entry(
+                        service,
+                        after.publication_in_force(service, has_acls),
+                    )]);
+                }
+                None => drop(apps.remove(id.as_str())),
+            }
+        }
+        debug_assert_eq!(apps, Self::read(after, has_acls).apps);
+        Self {
+            apps,
+            stable_ports: read_ports(after),
+        }
+    }
+}
+
+fn entry(service: &Service, publication: Publication) -> (String, Arc<PublishedApp>) {
+    let app = PublishedApp {
+        id: service.id.to_string(),
+        dns_names: publication.dns_names,
+        routes: publication.routes,
+    };
+    (app.id.clone(), Arc::new(app))
 }
 
 /// Whether names, routes or stable ports may differ, because the catalog has another revision, the document of a stable port

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use regency_api::endpoints::{ClusterHost, Endpoint, EndpointList, HostKind, ItemKey};
 use regency_services::{Catalog, PathId, Service};
 use regency_state::State;
@@ -38,7 +39,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Creates a snapshot. It shares the directory of `earlier` if that cannot have changed.
+    /// Creates a snapshot. It takes from the directory of `earlier` what cannot have changed.
     #[must_use]
     pub fn new(
         index: u64,
@@ -47,11 +48,11 @@ impl Snapshot {
         has_acls: bool,
         earlier: Option<&Self>,
     ) -> Self {
-        let unchanged = earlier.filter(|earlier| {
-            earlier.has_acls == has_acls && !directory_may_differ(&earlier.catalog, &catalog)
-        });
-        let directory = match unchanged {
-            Some(earlier) => Arc::clone(&earlier.directory),
+        let directory = match earlier.filter(|it| it.has_acls == has_acls) {
+            Some(it) if directory_may_differ(&it.catalog, &catalog) => {
+                Arc::new(it.directory.updated([&it.catalog, &catalog], has_acls))
+            }
+            Some(it) => Arc::clone(&it.directory),
             None => Arc::new(Directory::read(&catalog, has_acls)),
         };
         Self {
@@ -113,7 +114,12 @@ impl Snapshot {
                 .tasks()
                 .flat_map(|record| task::endpoints(&self.catalog, record))
                 .collect(),
-            apps: self.directory.apps.values().cloned().collect(),
+            apps: self
+                .directory
+                .apps
+                .values()
+                .map(|it| (**it).clone())
+                .collect(),
             stable_ports: self.directory.stable_ports.values().cloned().collect(),
             hosts: self.masters().chain(agents).chain(schedulers).collect(),
             ..self.position()
@@ -138,7 +144,7 @@ impl Snapshot {
                 .directory
                 .apps
                 .get(id.as_str())
-                .cloned()
+                .map(|it| (**it).clone())
                 .into_iter()
                 .collect(),
             stable_ports: ports
@@ -173,9 +179,14 @@ impl Snapshot {
             }
         }
         if !Arc::ptr_eq(&self.directory, &before.directory) {
-            list.apps = changed_items(&before.directory.apps, &self.directory.apps, |id| {
-                list.removed.push(ItemKey::App { id })
-            });
+            for change in before.directory.apps.diff(&self.directory.apps) {
+                match change {
+                    DiffItem::Add(_, app) | DiffItem::Update { new: (_, app), .. } => {
+                        list.apps.push((**app).clone());
+                    }
+                    DiffItem::Remove(id, _) => list.removed.push(ItemKey::App { id: id.clone() }),
+                }
+            }
             list.stable_ports = changed_items(
                 &before.directory.stable_ports,
                 &self.directory.stable_ports,

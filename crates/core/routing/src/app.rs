@@ -31,7 +31,7 @@ pub struct LabelledApp<'a> {
 }
 
 /// The checked labels of one app, regardless of other apps and of permissions.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct AppRouting {
     pub(crate) dns_names: Vec<String>,
     /// Each VIP with the label that declares it, as messages display that label.

@@ -52,7 +52,7 @@ impl Display for Label<'_> {
 }
 
 /// The messages about the labels of one app.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Diagnostics {
     /// Messages about labels that have no effect, or may have none.
     pub(crate) warnings: Vec<String>,

@@ -10,6 +10,7 @@ mod withholding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 
 use crate::app::AppRouting;
@@ -36,7 +37,7 @@ pub struct NameRegistry {
 }
 
 /// An app in the registry.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RegisteredApp {
     pub(crate) id: Arc<str>,
     pub(crate) owner: NameOwner,
@@ -159,6 +160,27 @@ impl NameRegistry {
         following
             .take_while(move |it| it.claim == claim)
             .map(|it| Arc::clone(&it.app))
+    }
+
+    /// The apps for which [`Self::publish`] may give another result than in `before`. `None` stands for all: routes have
+    /// changed, which can refer to those of any app.
+    #[must_use]
+    pub fn apps_affected_since(&self, before: &Self) -> Option<BTreeSet<Arc<str>>> {
+        let mut affected = BTreeSet::new();
+        for change in before.apps.diff(&self.apps) {
+            let versions = match change {
+                DiffItem::Add(_, app) | DiffItem::Remove(_, app) => [app, app],
+                DiffItem::Update { old, new } => [old.1, new.1],
+            };
+            for app in versions {
+                if !app.routing.objects.is_empty() {
+                    return None;
+                }
+                affected.insert(Arc::clone(&app.id));
+                affected.extend(app.claims.keys().flat_map(|it| self.claimants(it.clone())));
+            }
+        }
+        Some(affected)
     }
 
     /// The ids of the apps that have a VIP, once for each of its hosts.

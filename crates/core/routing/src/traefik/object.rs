@@ -16,7 +16,7 @@ use super::stand_in::StandInRouter;
 /// with each server, and never sees this key.
 pub(super) const SERVER_TEMPLATE: &str = "server";
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TraefikObject {
     /// Its first label, as messages display it.
     pub(crate) label: String,
@@ -86,7 +86,7 @@ impl TraefikObject {
 }
 
 /// The conditions that one label sets for the publication of its object.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Requirements {
     /// The label, as messages display it.
     pub(crate) label: String,
@@ -105,7 +105,7 @@ impl Requirements {
 
 /// A setting that reaches beyond the hosts and instances of one owner, and is refused unless routes are unrestricted.
 /// Its text names the setting in that refusal.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Privilege {
     AnyHost,
     OtherProvider,

@@ -21,7 +21,7 @@ pub(crate) fn stand_in_name(app_name: &str, number: usize) -> String {
     format!("{app_name}~{number}{STAND_IN_SUFFIX}")
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct StandInRouter {
     /// The fields of the original router that decide which requests it gets.
     settings: Map<String, Value>,

@@ -174,6 +174,20 @@ impl Catalog {
         services.map(move |it| (&**it, self.publication_in_force(it, has_acls)))
     }
 
+    /// The apps whose publication may differ from that in `before`; `None` stands for all.
+    #[must_use]
+    pub fn publications_changed_since(&self, before: &Self) -> Option<BTreeSet<PathId>> {
+        let by_names = self
+            .names_in_force()
+            .apps_affected_since(before.names_in_force())?;
+        let by_names = by_names.iter().filter_map(|id| PathId::new(id).ok());
+        Some(
+            by_names
+                .chain(self.apps_changed_since(before).cloned())
+                .collect(),
+        )
+    }
+
     /// Those of [`Self::publications`] that may have VIPs. ACLs restrict only routes, so they make no difference here.
     pub fn vip_publications(&self) -> impl Iterator<Item = (&Service, Publication)> {
         let ids = self

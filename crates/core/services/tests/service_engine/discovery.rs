@@ -57,6 +57,30 @@ fn warnings(cluster: &Fixture, app: &str) -> String {
 }
 
 #[test]
+fn a_change_of_one_app_is_published_without_the_others_unless_it_changes_routes() {
+    let mut cluster = with_discovery();
+    let routed =
+        |host: &str| app(json!({"labels": {"HAPROXY_GROUP": "external", "HAPROXY_0_VHOST": host}}));
+    cluster.put("web", routed("shop.example"));
+    cluster.put("db", database("shop"));
+    cluster.settle();
+    let mut snapshot = Snapshot::new(1, cluster.catalog.clone(), Vec::new(), false, None);
+    let mut put = |name: &str, definition: Value| {
+        let before = cluster.catalog.clone();
+        cluster.put(name, definition);
+        cluster.settle();
+        let after = &cluster.catalog;
+        snapshot = Snapshot::new(1, after.clone(), Vec::new(), false, Some(&snapshot));
+        let fresh = Snapshot::new(1, after.clone(), Vec::new(), false, None);
+        assert_eq!(snapshot.list(), fresh.list());
+        after.publications_changed_since(&before)
+    };
+    assert_eq!(put("cache", database("shop")), Some([id("cache")].into()));
+    assert_eq!(put("web", json!({"cmd": "next"})), Some([id("web")].into()));
+    assert_eq!(put("web", routed("www.example")), None);
+}
+
+#[test]
 fn a_port_stays_with_the_role_of_its_first_app_while_a_version_names_it() {
     let mut cluster = with_discovery();
     cluster.put("web", client());
