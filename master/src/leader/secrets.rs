@@ -65,7 +65,7 @@ fn removals_since(state: &State, last_checked: &LastChecked) -> (Vec<Command>, L
 
 /// The command that removes a task's secrets; `None` if it has none.
 fn secret_removal(task: &Task) -> Option<Command> {
-    let info = TaskInfo::decode(task.info.clone()).ok()?;
+    let info = TaskInfo::decode(task.info.to_bytes()).ok()?;
     let original_bytes = info.encoded_len();
     let info = info.without_secrets();
     let had_secrets = info.encoded_len() < original_bytes;

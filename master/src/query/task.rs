@@ -11,7 +11,7 @@ use super::status::reported_state;
 
 /// The framework's `TaskInfo` without secrets; an empty one if it cannot be decoded.
 pub(crate) fn task_info_without_secrets(task: &Task) -> TaskInfo {
-    let stored_info = TaskInfo::decode(task.info.clone()).unwrap_or_default();
+    let stored_info = TaskInfo::decode(task.info.to_bytes()).unwrap_or_default();
     stored_info.without_secrets()
 }
 

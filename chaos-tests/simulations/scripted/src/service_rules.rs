@@ -82,7 +82,7 @@ pub struct Rules {
 }
 
 fn info(task: &Task) -> TaskInfo {
-    TaskInfo::decode(task.info.clone()).expect("the engine encoded it")
+    TaskInfo::decode(task.info.to_bytes()).expect("the engine encoded it")
 }
 
 fn is_healthy(task: &Task) -> bool {

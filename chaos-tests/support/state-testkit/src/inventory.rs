@@ -21,7 +21,7 @@ pub fn inventory_task(task: &Task) -> InventoryTask {
             name: task.name.clone(),
             resources: task.resources.clone(),
             executor: None,
-            info: task.info.clone(),
+            info: task.info.to_bytes(),
         }),
         role: Some(task.role.clone()),
         last_status: Some(LastStatus {

@@ -72,7 +72,7 @@ pub(crate) fn endpoints(catalog: &Catalog, task: &Task) -> Vec<Endpoint> {
 /// Decodes the stored `TaskInfo`. No error is expected, since the masters decoded it when the task was
 /// launched.
 pub(crate) fn task_info(task: &Task) -> TaskInfo {
-    TaskInfo::decode(task.info.clone()).unwrap_or_default()
+    TaskInfo::decode(task.info.to_bytes()).unwrap_or_default()
 }
 
 /// The fields that all endpoints of a task share.

@@ -51,7 +51,8 @@ fn has_certainly_ended(agent: &Agent, task: &Task, now: ClusterTime) -> bool {
     let Some(silent_since) = agent.suspect_since.filter(|_| is_confirmed) else {
         return false;
     };
-    longest_stop(&task.info).is_some_and(|stop| silent_since + stop + UNREPORTED_END_MARGIN <= now)
+    longest_stop(&task.info.to_bytes())
+        .is_some_and(|stop| silent_since + stop + UNREPORTED_END_MARGIN <= now)
 }
 
 /// The commands that begin an agent's evacuation `lead` before its maintenance window, and end it with the window.

@@ -203,5 +203,5 @@ fn is_preemptible(task: &Task) -> bool {
         labels.any(|it| it.key == PREEMPTIBLE_LABEL)
     };
     JOBS.has_id(task.key.framework.as_str())
-        && TaskInfo::decode(task.info.clone()).is_ok_and(has_label)
+        && TaskInfo::decode(task.info.to_bytes()).is_ok_and(has_label)
 }

@@ -44,7 +44,8 @@ impl Ranges {
     /// # Errors
     /// When a pair ends before it begins.
     pub fn from_pairs(pairs: impl IntoIterator<Item = (u64, u64)>) -> Result<Self, RangeError> {
-        let mut ranges = Vec::new();
+        let pairs = pairs.into_iter();
+        let mut ranges = Vec::with_capacity(pairs.size_hint().0);
         for (begin, end) in pairs {
             if begin > end {
                 return Err(RangeError::Reversed { begin, end });

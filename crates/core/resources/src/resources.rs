@@ -311,7 +311,11 @@ impl From<Resources> for Vec<Resource> {
 
 impl FromIterator<Resource> for Resources {
     fn from_iter<I: IntoIterator<Item = Resource>>(entries: I) -> Self {
-        let mut resources = Self::default();
+        let entries = entries.into_iter();
+        // Every task keeps such a list, so it gets no spare room.
+        let mut resources = Self {
+            entries: Arc::new(Vec::with_capacity(entries.size_hint().0)),
+        };
         for mut entry in entries {
             if entry.copies == 0 || entry.value.is_empty() {
                 continue;

@@ -38,9 +38,11 @@ impl StreamEvent {
             event_type: kind,
             timestamp: timestamp(at),
         };
+        let text = serde_json::to_string(&event).expect("the fields are an object");
         Self {
             kind,
-            data: serde_json::to_string(&event).expect("the fields are an object"),
+            // A copy has no spare room, which the limit of kept events would not count.
+            data: text.as_str().to_owned(),
             identities: Vec::new(),
         }
     }

@@ -100,7 +100,7 @@ fn size_bytes(task: &Arc<Task>) -> usize {
 /// Appends a task to a framework's history, and removes the oldest ones beyond the bound in bytes.
 pub(crate) fn push_compacted(history: &mut Vector<Arc<Task>>, mut task: Arc<Task>) {
     let record = Arc::make_mut(&mut task);
-    record.info = compact(&record.info, task_info);
+    record.info = compact(&record.info.to_bytes(), task_info).into();
     record.status = compact_status(&record.status);
     // Summing the history for every task would be slow, so only a large task does it, and trims the history to half of
     // the bound. The small tasks that follow fit into the other half, because the number of tasks is limited too.

@@ -246,7 +246,7 @@ impl World {
             } => self.start(at, launch, task_info),
             Instruction::DropLaunch(launch) => {
                 if let Some(task) = self.masters.state.task(&launch.task) {
-                    let mut process = self.new_process(launch, task.info.clone());
+                    let mut process = self.new_process(launch, task.info.to_bytes());
                     process.update(TaskState::Dropped, None, self.wall);
                     self.machines[at].processes.push(process);
                 }

@@ -546,7 +546,7 @@ fn task(rng: &mut Rng) -> Task {
         agent: agent_id(rng),
         role: text(rng),
         name: text(rng),
-        info: bytes(rng),
+        info: bytes(rng).into(),
         resources: resources(rng),
         executor: rng.maybe(|rng| TaskExecutor {
             executor: executor_key(rng).executor,

@@ -32,7 +32,7 @@ impl Workload {
                 Command::RemoveSecrets(RemoveSecrets {
                     task: task.key.clone(),
                     generation: task.generation,
-                    info: task.info.slice(..0),
+                    info: task.info.to_bytes().slice(..0),
                 })
             }
             2 => self.write_documents(&principal),

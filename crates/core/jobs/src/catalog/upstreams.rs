@@ -44,7 +44,7 @@ impl Catalog {
         let task_upstreams = without_version
             .flat_map(|(_, tasks)| tasks.values())
             .filter_map(|task| {
-                upstreams::from_task(&TaskInfo::decode(task.info.clone()).ok()?).ok()
+                upstreams::from_task(&TaskInfo::decode(task.info.to_bytes()).ok()?).ok()
             })
             .flat_map(BoundUpstreams::into_values);
         version_upstreams.chain(task_upstreams)

@@ -19,7 +19,10 @@ fn finish(jobs: &mut Jobs, file: impl AsRef<[u8]>) {
 }
 
 pub(super) fn variables(task: &Task) -> BTreeMap<String, String> {
-    let command = TaskInfo::decode(&*task.info).unwrap().command.unwrap();
+    let command = TaskInfo::decode(task.info.to_bytes())
+        .unwrap()
+        .command
+        .unwrap();
     let all = command.environment.unwrap().variables.into_iter();
     all.map(|it| (it.name, it.value.unwrap_or_default()))
         .collect()

@@ -155,7 +155,7 @@ fn task_launch_instruction(state: &State, launch: Launch) -> Option<Instruction>
     let framework = &launch.task.framework;
     Some(Instruction::Launch {
         framework: framework_description(state, framework)?,
-        task_info: record.info.clone(),
+        task_info: record.info.to_bytes(),
         executor: record
             .executor
             .as_ref()
@@ -180,7 +180,7 @@ fn group_launch_instruction(state: &State, tasks: &[(TaskKey, Generation)]) -> O
             task: key.clone(),
             generation: *generation,
         };
-        Some((launch, record(task)?.info.clone()))
+        Some((launch, record(task)?.info.to_bytes()))
     });
     Some(Instruction::LaunchGroup {
         executor: executor_instance(framework, task_executor),

@@ -271,7 +271,7 @@ impl Catalog {
             .flat_map(|it| state.tasks_of(it));
         let of_jobs = tasks
             .filter(|it| !it.is_terminal())
-            .filter_map(|it| upstreams::from_task(&TaskInfo::decode(it.info.clone()).ok()?).ok())
+            .filter_map(|it| upstreams::from_task(&TaskInfo::decode(it.info.to_bytes()).ok()?).ok())
             .flat_map(|it| calls_of(&it, None));
         of_apps.chain(of_jobs).collect()
     }

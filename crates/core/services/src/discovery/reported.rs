@@ -67,6 +67,8 @@ impl Service {
         &self,
         instances: impl Iterator<Item = &'a Instance>,
     ) -> Option<&'a Instance> {
+        let mut instances = instances.peekable();
+        instances.peek()?;
         let past_gates = self.instances.values().filter(|it| !it.labels.is_canary);
         let promoted: BTreeSet<_> = past_gates.map(|it| it.config()).collect();
         instances.max_by_key(|it| {
@@ -153,7 +155,7 @@ impl Service {
 
 impl Instance {
     fn task_info(&self) -> TaskInfo {
-        TaskInfo::decode(self.task.info.clone()).expect("its labels were read from it")
+        TaskInfo::decode(self.task.info.to_bytes()).expect("its labels were read from it")
     }
 
     fn task_labels(&self) -> BTreeMap<String, String> {

@@ -384,7 +384,7 @@ fn only_the_checks_of_mesos_wait_for_its_default_delay() {
             app(json!({"healthChecks": [{"protocol": protocol}]})),
         );
         cluster.run();
-        let info = regency_wire::v1::TaskInfo::decode(cluster.tasks("web")[0].info.clone());
+        let info = regency_wire::v1::TaskInfo::decode(cluster.tasks("web")[0].info.to_bytes());
         let check = info.unwrap().health_check.unwrap();
         assert_eq!(check.delay_seconds, Some(seconds), "{protocol}");
     }

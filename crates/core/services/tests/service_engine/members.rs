@@ -121,7 +121,7 @@ fn an_instance_is_one_task_on_an_agent_with_the_abilities() {
         ["cpus", "mem"].map(|it| task.resources.scalar(it).to_f64()),
         [2.0, 42.0]
     );
-    let info = TaskInfo::decode(task.info.clone()).unwrap();
+    let info = TaskInfo::decode(task.info.to_bytes()).unwrap();
     validate_extension(&info, false).unwrap();
     assert_eq!(info.members().len(), 2);
     assert_eq!(info.limits["mem"].value, 52.0);

@@ -15,7 +15,7 @@ pub(super) fn commands(cluster: &Fixture, name: &str) -> Vec<String> {
     let infos = cluster
         .tasks(name)
         .into_iter()
-        .map(|task| TaskInfo::decode(task.info.clone()).unwrap());
+        .map(|task| TaskInfo::decode(task.info.to_bytes()).unwrap());
     let mut all: Vec<_> = infos
         .map(|info| info.command.unwrap().value.unwrap())
         .collect();

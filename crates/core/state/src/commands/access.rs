@@ -65,7 +65,7 @@ pub(crate) fn remove_secrets(state: &mut State, command: &RemoveSecrets) -> Appl
             .iter()
             .rposition(|task| task.generation == command.generation && task.key == command.task)
     {
-        Arc::make_mut(&mut tasks[position]).info = command.info.clone();
+        Arc::make_mut(&mut tasks[position]).info = command.info.clone().into();
     }
     ApplyResult::done(Vec::new())
 }
@@ -157,7 +157,8 @@ mod tests {
             given.state.completed_frameworks[0]
                 .framework
                 .completed_tasks[0]
-                .info,
+                .info
+                .to_bytes(),
             info
         );
     }

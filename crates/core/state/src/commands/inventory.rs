@@ -233,7 +233,7 @@ fn try_add_task(state: &mut State, agent: &AgentId, task: &InventoryTask) -> boo
         agent: agent.clone(),
         role,
         name: spec.name.clone(),
-        info: spec.info.clone(),
+        info: spec.info.clone().into(),
         resources: spec.resources.clone(),
         executor,
         launch_seq,

@@ -6,6 +6,7 @@ mod agent_command;
 mod agent_spec;
 mod ancestor;
 mod claim;
+mod delta_bytes;
 mod document;
 mod executor;
 mod framework;
@@ -25,6 +26,7 @@ pub use agent_command::AgentCommand;
 pub use agent_spec::AgentSpec;
 pub use ancestor::{Ancestor, RestoreKind};
 pub use claim::{Claim, ClaimPart};
+pub use delta_bytes::DeltaBytes;
 pub use document::Document;
 pub use executor::{Executor, ExecutorKey, TaskExecutor};
 pub use framework::{

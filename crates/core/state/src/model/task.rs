@@ -13,6 +13,7 @@ use regency_types::{
     AgentId, ClusterTime, DurationMs, Generation, TaskKey, TaskState, UpdateUuid, WallTime,
 };
 
+use super::delta_bytes::DeltaBytes;
 use super::executor::TaskExecutor;
 
 /// The oldest update of a task that its framework has not acknowledged.
@@ -60,7 +61,7 @@ pub struct Task {
     /// Name for people.
     pub name: String,
     /// The encoded `mesos.v1.TaskInfo` as the scheduler sent it; of a completed task, without its payload.
-    pub info: Bytes,
+    pub info: DeltaBytes,
     /// The resources that the task uses until it terminates.
     pub resources: Resources,
     /// The executor that runs it; `None` for a task with a command.

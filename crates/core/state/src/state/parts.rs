@@ -150,7 +150,7 @@ impl State {
         }
         for task in parts.tasks {
             state.index_task(&task)?;
-            state.tasks.insert(task.key.clone(), Arc::new(task));
+            state.store_task_record(task);
         }
         for operation in parts.operations {
             state.load_operation(operation)?;

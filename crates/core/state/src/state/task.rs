@@ -66,6 +66,16 @@ impl State {
         if task.is_charged() {
             self.indexes.count_task(Sign::Plus, &task);
         }
+        self.store_task_record(task);
+    }
+
+    /// The ids of an app's instances begin alike, so a neighbour mostly has nearly the same `TaskInfo`.
+    pub(super) fn store_task_record(&mut self, mut task: Task) {
+        let share = |(_, other): (_, &Arc<Task>)| task.info.relative_to(&other.info);
+        let shared = self.tasks.get_prev(&task.key).and_then(share);
+        if let Some(info) = shared.or_else(|| self.tasks.get_next(&task.key).and_then(share)) {
+            task.info = info;
+        }
         self.tasks.insert(task.key.clone(), Arc::new(task));
     }
 

@@ -6,7 +6,7 @@ use regency_wire::v1::TaskInfo;
 use super::*;
 
 fn variable(task: &Task, name: &str) -> String {
-    let environment = TaskInfo::decode(task.info.clone())
+    let environment = TaskInfo::decode(task.info.to_bytes())
         .unwrap()
         .command
         .unwrap()

@@ -135,7 +135,7 @@ pub(crate) fn new_task(
         agent: cx.agent.clone(),
         role: cx.role.clone(),
         name: spec.name.clone(),
-        info: spec.info.clone(),
+        info: spec.info.clone().into(),
         resources: spec.resources.clone(),
         executor,
         // The number of the launch among the agent's commands; the caller sets it when it queues the launch.
