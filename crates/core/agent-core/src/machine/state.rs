@@ -196,14 +196,13 @@ impl Core {
         state: TaskState,
         cx: &mut Cx<'_>,
     ) -> u64 {
-        let task = self.durable.tasks.get(id);
-        let left = task.filter(|it| it.reported_state() != state);
-        // The masters take a task's history from its reports, so none is replaced while it is held back.
-        if let Some(report_seq) = left.map(|it| it.report_seq)
+        // The masters take a task's history from its reports, so a state past the start is sent before it is replaced.
+        if let Some(task) = self.durable.tasks.get(id)
+            && ![TaskState::Starting, state].contains(&task.reported_state())
             && let Some(attached) = self.connection.attached_mut()
-            && report_seq > attached.sent_report_seq
-            && attached.reports_held_until_ms.take().is_some()
+            && task.report_seq > attached.sent_report_seq
         {
+            attached.reports_held_until_ms = None;
             reports::flush(self, cx);
         }
         let task = self.durable.tasks.get(id);

@@ -1,13 +1,13 @@
 //! Tests of the agent's attachment to a master: fencing, refusals, resent reports, adoption by a restored cluster.
 
-use regency_types::{BATCH_BYTES_MAX, ClusterId, DurationMs, NodeId, Term, WallTime};
+use regency_types::{BATCH_BYTES_MAX, BootId, ClusterId, DurationMs, NodeId, Term, WallTime};
 
 use super::{FENCE, Fixture, STREAM, attached_at, launch, launch_id};
 use crate::machine::connection::{IN_FLIGHT_BYTES_MAX, REPORT_HOLD_MS};
 use crate::message::Report;
 use crate::{
     Action, Adoption, AgentMessage, Command, Drain, Exit, Fence, Input, LaunchId, MasterMessage,
-    NumberedCommand, Refusal, StopReason,
+    NumberedCommand, ProcessRef, Refusal, StopReason,
 };
 
 fn has_disconnected(bench: &mut Fixture) -> bool {
@@ -163,6 +163,29 @@ fn a_report_without_a_new_update_waits_briefly_for_the_acknowledgement() {
     let reported = take_reported_states(&mut bench);
     let latest: Vec<_> = reported.into_iter().map(|(_, latest)| latest).collect();
     assert_eq!(latest, ["TASK_RUNNING", "TASK_FINISHED"]);
+}
+
+#[test]
+fn a_task_that_runs_and_ends_within_one_step_is_reported_as_running_first() {
+    let mut bench = Fixture::attached();
+    let id = launch_id("t", 1);
+    bench.command(launch(&id));
+    let process = ProcessRef {
+        pid: 9,
+        start_ticks: 9,
+        boot: BootId(1),
+    };
+    bench.step(|core, cx| {
+        core.handle(Input::Prepared(id.clone(), process), cx);
+        core.handle(Input::Running(id.clone()), cx);
+        core.handle(Input::Ended(id.clone(), Exit::Exited(0), None), cx);
+    });
+    let reported = take_reported_states(&mut bench);
+    let latest: Vec<_> = reported.into_iter().map(|(_, latest)| latest).collect();
+    assert!(
+        latest.ends_with(&["TASK_RUNNING", "TASK_FINISHED"]),
+        "{latest:?}"
+    );
 }
 
 #[test]
