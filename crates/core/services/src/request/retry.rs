@@ -61,7 +61,7 @@ fn is_unchanged_since(first: &Deployment, catalog: &Catalog, path: &PathId) -> b
     // then have changed the app.
     let agrees_with_agents = catalog
         .services_within(path)
-        .all(|it| it.backup_contradiction().is_none());
+        .all(|it| it.backup_contradiction().is_none() && it.orphans().next().is_none());
     let has_later_version = || {
         catalog
             .services_within(path)

@@ -49,6 +49,17 @@ pub(super) fn restore_backup(
     backup: State,
     before_reports: impl FnOnce(&mut Fixture),
 ) {
+    restore_backup_at_once(cluster, backup, |cluster| {
+        cluster.pass(60_000);
+        before_reports(cluster);
+    });
+}
+
+fn restore_backup_at_once(
+    cluster: &mut Fixture,
+    backup: State,
+    before_reports: impl FnOnce(&mut Fixture),
+) {
     let running = task_ids(cluster);
     let former = std::mem::replace(&mut cluster.state, backup);
     cluster.catalog = Catalog::default();
@@ -67,7 +78,6 @@ pub(super) fn restore_backup(
     ) {
         cluster.commit(command);
     }
-    cluster.pass(60_000);
     before_reports(cluster);
     let attached = cluster.attached.clone();
     for agent in former.agents().filter(|it| attached.contains(&it.id)) {
@@ -199,6 +209,24 @@ fn an_app_that_the_backup_lacks_is_taken_over_by_its_file_or_stopped_by_name() {
         .submit(&Request::DeleteApp(id("web")), false)
         .unwrap();
     assert_eq!(volumes(&mut cluster).len(), 1);
+    assert_eq!(task_ids(&cluster), []);
+}
+
+#[test]
+fn the_removal_of_orphans_is_no_retry_of_a_deletion_in_the_backup() {
+    let deletion = Request::DeleteApp(id("web"));
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("web", app(json!({"instances": 0})));
+    cluster.settle();
+    cluster.submit(&deletion, true).unwrap();
+    let backup = cluster.state.clone();
+    cluster.settle();
+    cluster.put("web", app(json!({})));
+    cluster.settle();
+    restore_backup_at_once(&mut cluster, backup, |_| {});
+    assert!(!task_ids(&cluster).is_empty());
+    cluster.submit(&deletion, true).unwrap();
+    end_wait(&mut cluster);
     assert_eq!(task_ids(&cluster), []);
 }
 
