@@ -47,6 +47,7 @@ mod leader_loss;
 pub mod metrics;
 mod open_files;
 mod problems;
+mod processors;
 pub mod query;
 mod rpc;
 mod run;

@@ -86,7 +86,7 @@ impl LeaderLoad {
 impl Leader {
     pub(crate) fn ping_schedule(&self) -> PingSchedule {
         let n_agents = self.load.n_agents_max.load(Relaxed);
-        let n_processors = crate::rpc::n_serving_processors();
+        let n_processors = crate::processors::serving_agents();
         PingSchedule::for_cluster(n_agents, self.config.agent_timeout, n_processors)
     }
 

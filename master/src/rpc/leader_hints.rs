@@ -44,8 +44,11 @@ pub(super) async fn serve(
         // agent timeout normally caps that schedule, but not here, since a watch never makes an agent unreachable.
         let no_agent_timeout = Duration::MAX;
         let n_agents = consensus.state().get().state.n_agents();
-        let schedule =
-            PingSchedule::for_cluster(n_agents, no_agent_timeout, super::n_serving_processors());
+        let schedule = PingSchedule::for_cluster(
+            n_agents,
+            no_agent_timeout,
+            crate::processors::serving_agents(),
+        );
         // A repeated hint is only a sign of life, so it is sent once per ping timeout, and not once per ping.
         let repeat_interval = schedule.timeout;
         let hint = current_hint(&leadership.borrow(), repeat_interval);

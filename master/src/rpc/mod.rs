@@ -22,4 +22,4 @@ mod session;
 
 pub(crate) use attach::AttachService;
 pub(crate) use authorize::AgentAuthorizer;
-pub(crate) use server::{n_serving_processors, serve};
+pub(crate) use server::serve;

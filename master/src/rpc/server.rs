@@ -1,32 +1,13 @@
 //! The gRPC server for agents, on dedicated threads so that a flood of client requests cannot delay pings.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use regency_rpc::{AgentPort, AttachmentServer, Listener};
 use tokio::sync::watch;
 
 use super::AttachService;
-use crate::leader;
-
-/// Half of the processors serve agents, within these bounds.
-const THREADS_MIN: usize = 2;
-const THREADS_MAX: usize = 8;
-
-static N_PROCESSORS: LazyLock<usize> =
-    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
-
-fn n_threads() -> usize {
-    (*N_PROCESSORS / 2).clamp(THREADS_MIN, THREADS_MAX)
-}
-
-/// The processors that serve agents.
-pub(crate) fn n_serving_processors() -> usize {
-    if regency_runtime::simulated() {
-        return 1;
-    }
-    n_threads().min(*N_PROCESSORS)
-}
+use crate::{leader, processors};
 
 /// Serves agents until `stop` is true. The threads are not joined: a hung thread must not delay process exit.
 pub(crate) fn serve(
@@ -58,7 +39,7 @@ pub(crate) fn serve(
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(n_threads())
+        .worker_threads(processors::agent_threads())
         .thread_name("agents")
         .enable_all()
         .build()

@@ -148,8 +148,7 @@ mod tests {
     fn an_instance_keeps_little_more_than_its_own_values() {
         let settings = |from: u32| String::from_iter((from..from + 40).map(|n| format!("K{n}=v;")));
         let instance = |id: &str, host: &str| {
-            let (first, second) = (settings(100), settings(200));
-            whole(format!("{id}{first}{host}{second}{id}"))
+            whole(format!("{id}{}{host}{}{id}", settings(100), settings(200)))
         };
         let base = instance("web.6f1c2a", "node7");
         let own = instance("web.90be44", "node1234");

@@ -669,7 +669,7 @@ fn task(key: TaskKey, generation: u64, state: TaskState) -> Task {
         agent: CLUSTER.agent_id(0),
         role: "eng".into(),
         name: "one".into(),
-        info: Bytes::from_static(b"task info"),
+        info: Bytes::from_static(b"task info").into(),
         resources: resources("cpus:0.1;mem:32"),
         executor: None,
         launch_seq: generation,
