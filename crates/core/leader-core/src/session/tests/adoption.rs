@@ -14,6 +14,8 @@ use super::*;
 use crate::session::message::Inventory;
 
 const RESTORED: ClusterId = ClusterId(u128::MAX);
+/// A volume of an old agent has shrunk since the backup, and a new one has its room.
+const SEED_WITH_STALE_VOLUME: u64 = 1_172_512_552;
 const TIMEOUT: DurationMs = DurationMs::from_secs(365 * 24 * 3600);
 
 fn raise_level(state: &mut State) {
@@ -133,12 +135,23 @@ fn adopt(restored: &mut State, lost: &State, agent: &Agent, is_old: bool) -> boo
     true
 }
 
+/// Whether the disk that `task` needs is taken by volumes of the backup which the real agent no longer has.
+fn is_crowded_out_by_stale_volumes(task: &Task, adopted: &Agent, real: &Agent) -> bool {
+    let volumes = adopted.checkpointed.persistent_volumes();
+    let unused = adopted
+        .total
+        .saturating_sub(&volumes)
+        .saturating_sub(&adopted.allocated);
+    !real.checkpointed.contains(&volumes) && unused.scalar("disk") < task.resources.scalar("disk")
+}
+
 #[test]
 fn a_restore_loses_no_task_executor_or_volume() {
     let first = setting::<u64>("REGENCY_SEED", 0);
     let mut n_new_tasks = 0;
     let mut n_changed_volumes = 0;
-    for seed in first..first + setting::<u64>("REGENCY_REPLAY_HISTORIES", 400) {
+    let seeds = first..first + setting::<u64>("REGENCY_REPLAY_HISTORIES", 400);
+    for seed in seeds.chain([SEED_WITH_STALE_VOLUME]) {
         let (backup, lost) = restored_and_lost(seed);
         let mut restored = backup.clone();
         let is_old = seed % 4 == 0;
@@ -167,6 +180,14 @@ fn a_restore_loses_no_task_executor_or_volume() {
                 .tasks()
                 .filter(|task| task.agent == agent.id && !task.is_terminal())
             {
+                // An old agent cannot say which volumes have shrunk or gone, so they keep their room
+                // (docs/operating/adoption.md).
+                let has_no_room = is_old && is_crowded_out_by_stale_volumes(task, adopted, agent);
+                if has_no_room && restored.task(&task.key).is_none() {
+                    let kills = |it: &AgentCommand| matches!(it, AgentCommand::Kill { task: key, .. } if *key == task.key);
+                    assert!(adopted.outbox.values().any(kills), "seed {seed}");
+                    continue;
+                }
                 let found = restored.task(&task.key).filter(|it| !it.is_terminal());
                 let found = found.map(|it| (it.generation, &it.status[..]));
                 assert_eq!(
