@@ -69,7 +69,7 @@ mod tests {
 
     fn make_volume(cluster: &mut Cluster, agent: &AgentId) {
         let disk = resources("disk:100").push_reservation(&Reservation::dynamic("eng", None));
-        let mut volume = disk.entries()[0].key.clone();
+        let mut volume = regency_resources::ResourceKey::clone(&disk.entries()[0].key);
         volume.disk = Some(Box::new(DiskInfo {
             persistence: Some(Persistence {
                 id: "db".into(),

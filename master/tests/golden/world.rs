@@ -346,7 +346,7 @@ pub(crate) fn reserved() -> Cluster {
         ..plain.clone()
     };
     let disk = resources("disk:100").push_reservation(&plain);
-    let mut volume = disk.entries()[0].key.clone();
+    let mut volume = regency_resources::ResourceKey::clone(&disk.entries()[0].key);
     volume.disk = Some(Box::new(DiskInfo {
         persistence: Some(Persistence {
             id: "vol1".into(),

@@ -17,6 +17,7 @@ pub mod role;
 mod disk;
 mod key;
 mod reservation;
+mod shared_key;
 
 mod conversion;
 mod filters;
@@ -37,5 +38,6 @@ pub use ranges::{Range, RangeError, Ranges};
 pub use reservation::{Reservation, ReservationKind};
 pub use resources::{Resource, Resources, Shortage};
 pub use set::Set;
+pub use shared_key::SharedKey;
 pub use tally::{Sign, Tally};
 pub use value::{Value, ValueKind};

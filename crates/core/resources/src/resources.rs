@@ -15,13 +15,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Milli, ResourceKey, Value};
+use crate::{Milli, ResourceKey, SharedKey, Value};
 
 /// One entry of a collection.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Resource {
     /// The identity of the resource.
-    pub key: ResourceKey,
+    pub key: SharedKey,
     /// The amount; for an indivisible resource, the size of one copy.
     pub value: Value,
     /// The number of copies of an indivisible resource; 1 for a divisible one.
@@ -39,7 +39,7 @@ impl Resource {
     }
 
     /// Defines the order of entries: indivisible resources are distinguished by their size, others are not.
-    fn sort_order(&self, key: &ResourceKey, value: &Value) -> Ordering {
+    fn sort_order(&self, key: &SharedKey, value: &Value) -> Ordering {
         self.key
             .cmp(key)
             .then_with(|| self.value.kind().cmp(&value.kind()))
@@ -117,7 +117,7 @@ impl Resources {
     /// Collecting the items gives the same resources again.
     pub fn iter(&self) -> impl Iterator<Item = (&ResourceKey, &Value)> {
         self.entries.iter().flat_map(|entry| {
-            std::iter::repeat_n((&entry.key, &entry.value), entry.copies as usize)
+            std::iter::repeat_n((&*entry.key, &entry.value), entry.copies as usize)
         })
     }
 
@@ -144,13 +144,12 @@ impl Resources {
     }
 
     /// Adds one resource; nothing when the value amounts to nothing.
-    pub fn insert(&mut self, mut key: ResourceKey, value: Value) {
+    pub fn insert(&mut self, key: impl Into<SharedKey>, value: Value) {
         if value.is_empty() {
             return;
         }
-        key.normalize();
         self.add_entry(Resource {
-            key,
+            key: key.into().normalized(),
             value,
             copies: 1,
         });
@@ -320,7 +319,7 @@ impl FromIterator<Resource> for Resources {
             if entry.copies == 0 || entry.value.is_empty() {
                 continue;
             }
-            entry.key.normalize();
+            entry.key = entry.key.normalized();
             if !entry.key.is_indivisible() {
                 entry.copies = 1;
             }

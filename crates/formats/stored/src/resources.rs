@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use regency_resources::{
     DiskInfo, DiskSource, DiskSourceKind, Milli, Persistence, Ranges, Reservation, ReservationKind,
-    Resource, ResourceKey, Resources, Set, Value, Volume, VolumeMode,
+    Resource, ResourceKey, Resources, Set, SharedKey, Value, Volume, VolumeMode,
 };
 use regency_stored_field::{Stored, StoredError, load_all, required_oneof, store_all};
 
@@ -99,7 +99,7 @@ fn store_in_own_field(entry: &Resource, message: &mut proto::Resources) -> bool 
 
 fn plain(name: &str, value: Value) -> Resource {
     Resource {
-        key: ResourceKey::new(name),
+        key: SharedKey::new(name),
         value,
         copies: 1,
     }
@@ -189,7 +189,11 @@ impl Stored<proto::Resource> for Resource {
                 format!("{key} is divisible and cannot be there several times"),
             ));
         }
-        Ok(Self { key, value, copies })
+        Ok(Self {
+            key: key.into(),
+            value,
+            copies,
+        })
     }
 }
 

@@ -100,7 +100,7 @@ impl Stored<proto::Task> for Task {
             unreachable_wall_ms: unreachable_since.map(|time| time.0),
             status: status.clone(),
             task_seq: *task_seq,
-            unacked: unacked.as_ref().map(Stored::store),
+            unacked: unacked.as_deref().map(Stored::store),
             kill: kill.as_ref().map(|kill| proto::task::Kill {
                 grace_ms: kill.grace.map(|grace| grace.0),
                 command_seq: kill.command_seq,
@@ -135,12 +135,18 @@ impl Stored<proto::Task> for Task {
             unreachable_since: message.unreachable_wall_ms.map(WallTime),
             status: message.status,
             task_seq: message.task_seq,
-            unacked: message.unacked.map(UnackedUpdate::load).transpose()?,
+            unacked: message
+                .unacked
+                .map(UnackedUpdate::load)
+                .transpose()?
+                .map(Box::new),
             is_lost_by_agent: message.lost,
-            kill: message.kill.map(|kill| PendingKill {
-                grace: kill.grace_ms.map(DurationMs),
-                command_seq: kill.command_seq,
-                signal_at: kill.signal_at_ms.map(ClusterTime),
+            kill: message.kill.map(|kill| {
+                Box::new(PendingKill {
+                    grace: kill.grace_ms.map(DurationMs),
+                    command_seq: kill.command_seq,
+                    signal_at: kill.signal_at_ms.map(ClusterTime),
+                })
             }),
             statuses: load_all(message.statuses)?,
             launched: ClusterTime(message.launched_ms),

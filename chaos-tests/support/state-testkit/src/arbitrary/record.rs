@@ -558,16 +558,20 @@ fn task(rng: &mut Rng) -> Task {
         unreachable_since: rng.maybe(wall),
         status: bytes(rng),
         task_seq: rng.any_size(),
-        unacked: rng.maybe(|rng| UnackedUpdate {
-            uuid: uuid(rng),
-            state: task_state(rng),
-            status: bytes(rng),
+        unacked: rng.maybe(|rng| {
+            Box::new(UnackedUpdate {
+                uuid: uuid(rng),
+                state: task_state(rng),
+                status: bytes(rng),
+            })
         }),
         is_lost_by_agent: rng.chance(50),
-        kill: rng.maybe(|rng| PendingKill {
-            grace: rng.maybe(duration),
-            command_seq: rng.any_size(),
-            signal_at: rng.maybe(|rng| ClusterTime(rng.any_size())),
+        kill: rng.maybe(|rng| {
+            Box::new(PendingKill {
+                grace: rng.maybe(duration),
+                command_seq: rng.any_size(),
+                signal_at: rng.maybe(|rng| ClusterTime(rng.any_size())),
+            })
         }),
         statuses: rng.several(3, |rng| StatusRecord {
             state: task_state(rng),

@@ -81,7 +81,7 @@ impl Workload {
                 let same = |e: &Resource| {
                     volume
                         .single()
-                        .is_some_and(|v| v.key.without_volume() == e.key)
+                        .is_some_and(|v| e.key == v.key.without_volume())
                 };
                 let addition = self.some_of(&plain.filter(same));
                 ResourceOperation::GrowVolume { volume, addition }

@@ -175,11 +175,11 @@ fn store_unacked_update(
     if let Some(task) = state.task_mut(&report.task) {
         task.task_seq = task.task_seq.max(report.task_seq);
         task.status = head.status.clone();
-        task.unacked = Some(UnackedUpdate {
+        task.unacked = Some(Box::new(UnackedUpdate {
             uuid: head.uuid,
             state: head.state,
             status: head.status.clone(),
-        });
+        }));
     }
     if had_no_unacked && let Some(framework) = state.framework_mut(&report.task.framework) {
         framework.n_unacked += 1;

@@ -53,12 +53,12 @@ pub(crate) fn mark_for_delayed_kill(state: &mut State, command: &Withdrawal) {
     if let Some(task) = state.task_mut(&command.task)
         && !task.is_terminal()
     {
-        task.kill.get_or_insert(PendingKill {
+        task.kill.get_or_insert(Box::new(PendingKill {
             grace: None,
             // No command exists yet.
             command_seq: 0,
             signal_at: Some(signal_at),
-        });
+        }));
     }
 }
 
@@ -87,11 +87,11 @@ pub(crate) fn queue_kill(
         _ => agent.queue_command(order),
     };
     if let Some(task) = state.task_mut(&task.key) {
-        task.kill = Some(PendingKill {
+        task.kill = Some(Box::new(PendingKill {
             grace,
             command_seq,
             signal_at: None,
-        });
+        }));
     }
     true
 }

@@ -47,7 +47,7 @@ pub struct StatusRecord {
     pub wall: WallTime,
 }
 
-/// A task that was launched and is not completed, or is kept as completed.
+/// A task that was launched and is not completed, or is kept as completed. What it has only briefly is boxed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Task {
     /// Framework and task id.
@@ -80,11 +80,11 @@ pub struct Task {
     /// Number of the newest update seen within the task's own stream.
     pub task_seq: u64,
     /// The oldest update that the framework has not acknowledged. Later ones wait at the agent.
-    pub unacked: Option<UnackedUpdate>,
+    pub unacked: Option<Box<UnackedUpdate>>,
     /// Whether its agent has lost the task, so that no update follows `unacked`.
     pub is_lost_by_agent: bool,
     /// The kill that is under way.
-    pub kill: Option<PendingKill>,
+    pub kill: Option<Box<PendingKill>>,
     /// The states it went through, oldest first, bounded.
     pub statuses: Vec<StatusRecord>,
     /// The launch time, in cluster time.

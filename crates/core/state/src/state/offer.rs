@@ -81,16 +81,16 @@ impl State {
             .framework_mut(&offer.framework)
             .expect("an outstanding offer has its framework");
         framework.offers.remove(&id);
-        self.consumed_offers.insert(
-            id,
-            ConsumedOffer {
-                framework: offer.framework.clone(),
-                consumption: how,
-            },
-        );
+        let consumed = ConsumedOffer {
+            framework: framework.id.clone(),
+            consumption: how,
+        };
+        self.consumed_offers.insert(id, consumed);
         let n_max = bounds::consumed_offers_max(self.feature_level(), self.agents.len());
-        while self.consumed_offers.len() > n_max {
-            self.consumed_offers = self.consumed_offers.without_min().1;
+        while self.consumed_offers.len() > n_max
+            && let Some(&(oldest, _)) = self.consumed_offers.get_min()
+        {
+            self.consumed_offers.remove(&oldest);
         }
         Some(offer)
     }

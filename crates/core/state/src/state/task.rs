@@ -53,16 +53,19 @@ impl State {
         self.tasks.get_mut(key).map(Arc::make_mut)
     }
 
-    pub(crate) fn insert_task(&mut self, task: Task) {
+    /// The task shares the texts of its framework's and its agent's id with their records.
+    pub(crate) fn insert_task(&mut self, mut task: Task) {
+        let framework = self
+            .framework_mut(&task.key.framework)
+            .expect("a task is launched by a known framework");
+        framework.tasks.insert(task.key.task.clone());
+        task.key.framework = framework.id.clone();
         let agent = self
             .agent_mut(&task.agent)
             .expect("a task is placed on a known agent");
         agent.allocated += &task.resources;
         agent.tasks.insert(task.key.clone());
-        let framework = self
-            .framework_mut(&task.key.framework)
-            .expect("a task is launched by a known framework");
-        framework.tasks.insert(task.key.task.clone());
+        task.agent = agent.id.clone();
         if task.is_charged() {
             self.indexes.count_task(Sign::Plus, &task);
         }

@@ -538,7 +538,7 @@ fn reserved(text: &str) -> Resources {
 }
 
 fn volume(size: i64) -> Resources {
-    let mut key = reserved("disk:1").entries()[0].key.clone();
+    let mut key = regency_resources::ResourceKey::clone(&reserved("disk:1").entries()[0].key);
     key.disk = Some(Box::new(DiskInfo {
         persistence: Some(Persistence {
             id: "vol-1".into(),
@@ -805,16 +805,16 @@ pub(crate) fn state() -> State {
         deadline: ClusterTime(90),
     };
     let mut running = task(key(1, "t-1"), 7, TaskState::Running);
-    running.unacked = Some(UnackedUpdate {
+    running.unacked = Some(Box::new(UnackedUpdate {
         uuid: UpdateUuid(77),
         state: TaskState::Running,
         status: Bytes::from_static(b"running"),
-    });
-    running.kill = Some(PendingKill {
+    }));
+    running.kill = Some(Box::new(PendingKill {
         grace: Some(DurationMs(3000)),
         command_seq: 10,
         signal_at: None,
-    });
+    }));
     let staging = task(key(1, "t-2"), 8, TaskState::Staging);
     let mut lost = task(key(2, "t-3"), 6, TaskState::Unreachable);
     lost.agent = away.id.clone();

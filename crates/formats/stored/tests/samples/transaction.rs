@@ -32,10 +32,10 @@ pub(crate) fn withdrawal() -> Command {
 pub(crate) fn state_with_withdrawal() -> State {
     let mut parts = super::state().to_parts();
     parts.feature_level = 16;
-    parts.tasks[0].kill = Some(PendingKill {
+    parts.tasks[0].kill = Some(Box::new(PendingKill {
         grace: None,
         command_seq: 0,
         signal_at: Some(ClusterTime(70_000)),
-    });
+    }));
     State::from_parts(parts).expect("the sample's records fit together")
 }

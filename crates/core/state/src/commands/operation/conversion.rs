@@ -423,5 +423,5 @@ fn shrink(volume: &Resources, subtract: Milli) -> Result<Conversion, OperationEr
 }
 
 fn with_size(volume: &Resource, size: Milli) -> Resources {
-    std::iter::once((volume.key.clone(), Value::Scalar(size))).collect()
+    std::iter::once((volume.key.clone().into(), Value::Scalar(size))).collect()
 }

@@ -30,7 +30,7 @@ fn reserved(text: &str) -> Resources {
 }
 
 fn volume(size: i64, id: &str) -> Resources {
-    let mut key = reserved("disk:1").entries()[0].key.clone();
+    let mut key = regency_resources::ResourceKey::clone(&reserved("disk:1").entries()[0].key);
     key.disk = Some(Box::new(DiskInfo {
         persistence: Some(Persistence {
             id: id.to_owned(),

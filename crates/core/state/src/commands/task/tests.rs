@@ -47,11 +47,11 @@ fn a_repeated_kill_is_one_kill_and_another_grace_is_another() {
     let pending = given.state.task(&key).and_then(|t| t.kill.clone());
     assert_eq!(
         pending,
-        Some(PendingKill {
+        Some(Box::new(PendingKill {
             grace: Some(DurationMs(5)),
             command_seq: 3,
             signal_at: None,
-        })
+        }))
     );
 }
 
