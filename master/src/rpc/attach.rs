@@ -14,7 +14,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use regency_leader_core::session::AttachRequest;
 use regency_leader_core::session::message::{AttachRefusal, Reason};
 use regency_raft_store::{Consensus, Role};
@@ -125,10 +127,17 @@ impl AttachService {
         let (Some(leader), Some((admission, revocation))) = (&leader, admitted) else {
             return;
         };
+        let interruption = async {
+            tokio::select! {
+                // Dropping the stream is enough notice for the agent: another master is or will be the leader.
+                () = leader.term_ended() => {}
+                () = revocation => {}
+            }
+        };
+        // Each poll of it takes locks that all sessions share. The set polls it only when it has asked for that.
+        let mut interruption = FuturesUnordered::from_iter([interruption]);
         tokio::select! {
-            // Dropping the stream is enough notice for the agent: another master is or will be the leader.
-            () = leader.term_ended() => {}
-            () = revocation => {}
+            _ = interruption.next() => {}
             _ = SessionDriver::run(leader, &sender, certificate_name, admission, &mut incoming) => {}
         }
     }

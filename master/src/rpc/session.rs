@@ -10,6 +10,7 @@ mod receive;
 mod send;
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
@@ -108,7 +109,13 @@ impl<'a> SessionDriver<'a> {
         ))
         .await?;
         let arrivals = incoming.arrivals();
+        // One timer for the whole session: a new one takes the lock of the runtime's timers twice.
+        let mut timer = pin!(sleep_until(driver.next_due_at()));
         loop {
+            let due_at = driver.next_due_at();
+            if timer.deadline() != due_at {
+                timer.as_mut().reset(due_at);
+            }
             let step = tokio::select! {
                 // Each piece of a large message counts as contact, so a slow agent is not taken for a silent one.
                 message = arrivals.read_with_progress(
@@ -138,12 +145,7 @@ impl<'a> SessionDriver<'a> {
                         driver.flush().boxed()
                     }
                 },
-                () = sleep_until(driver.pings.next_ping_at()) => {
-                    if driver.is_silent() {
-                        return Ok(());
-                    }
-                    driver.pings.send(leader, sender).boxed()
-                }
+                () = &mut timer => driver.send_due().boxed(),
             };
             step.await?;
         }

@@ -46,6 +46,9 @@ pub(crate) fn resolve(
     keyring: &Keyring,
     encoded: &mut Bytes,
 ) -> Result<(), SecretError> {
+    if !Secret::may_be_named_in(encoded) {
+        return Ok(());
+    }
     let mut task = TaskInfo::decode(encoded.clone())?;
     let values = values(state, keyring, &referenced_names(&mut task))?;
     if !values.is_empty() {

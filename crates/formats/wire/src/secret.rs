@@ -21,6 +21,14 @@ impl Secret {
         }
     }
 
+    /// Whether a message that was encoded here may have a secret of [`Self::from_name`]. `false` is certain.
+    #[must_use]
+    pub fn may_be_named_in(encoded: &[u8]) -> bool {
+        /// Field 1 with the type REFERENCE, and the key of field 2.
+        const START: [u8; 3] = [0x08, Type::Reference as u8, 0x12];
+        encoded.windows(START.len()).any(|it| it == START)
+    }
+
     /// A secret with its value.
     #[must_use]
     pub fn from_value(data: Bytes) -> Self {
@@ -205,5 +213,13 @@ mod tests {
         for kept in ["PLAIN", "shown", "HIDDEN"] {
             assert_eq!(redacted.matches(kept).count(), 4, "{kept}: {redacted}");
         }
+    }
+
+    #[test]
+    fn a_name_is_found_without_decoding() {
+        let is_found = |it: Secret| Secret::may_be_named_in(&prost::Message::encode_to_vec(&it));
+        assert!(is_found(Secret::from_name("")));
+        assert!(is_found(Secret::from_name("db/password")));
+        assert!(!is_found(Secret::from_value(Bytes::from_static(b"text"))));
     }
 }

@@ -5,6 +5,7 @@ use regency_leader_core::session::message::{Instruction, NumberedInstruction, Ou
 use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
 use regency_workload::framework::is_builtin_id;
+use tokio::time::Instant;
 
 use super::SessionDriver;
 use crate::failpoint::failpoint;
@@ -22,7 +23,9 @@ impl SessionDriver<'_> {
             }
             OutboundMessage::ReportsCommitted(report_seq) => {
                 failpoint!(before("reports-committed"));
-                ToAgent::ReportsCommitted(wire::ReportsCommitted { report_seq })
+                self.send_queue
+                    .hold_confirmation(report_seq, Instant::now());
+                return Ok(());
             }
             OutboundMessage::Attached {
                 agent,
@@ -70,6 +73,27 @@ impl SessionDriver<'_> {
         record.map_or_else(Vec::new, |agent| {
             outgoing::encoded_resources(&agent.checkpointed.persistent_volumes())
         })
+    }
+
+    /// The time of the next ping, or of a held confirmation if that is earlier.
+    pub(super) fn next_due_at(&self) -> Instant {
+        let ping_at = self.pings.next_ping_at();
+        self.send_queue
+            .confirmation_due_at()
+            .map_or(ping_at, |it| it.min(ping_at))
+    }
+
+    /// Sends a held confirmation, and a ping if one is due. Ends the session of a silent agent.
+    pub(super) async fn send_due(&mut self) -> Result<(), SessionEnded> {
+        self.send_queue.release_confirmation();
+        self.flush().await?;
+        if Instant::now() < self.pings.next_ping_at() {
+            return Ok(());
+        }
+        if self.is_silent() {
+            return Err(SessionEnded);
+        }
+        self.pings.send(self.leader, self.sender).await
     }
 
     /// Sends as much of the queue as the stream has room for.
