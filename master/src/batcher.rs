@@ -175,19 +175,20 @@ impl Batcher {
     }
 }
 
-async fn propose_all(consensus: &Consensus, commands: Vec<Command>) -> Vec<ProposeResult> {
-    if commands.len() > 1 {
-        let batch = Command::Batch(Batch {
-            commands: commands.clone(),
-        });
-        match consensus.propose(batch).await {
-            Ok(Ok(Outcome::Batch(verdicts))) => return verdicts.into_iter().map(Ok).collect(),
-            Ok(Ok(_)) => return vec![Err(ProposeError::Unknown); commands.len()],
+async fn propose_all(consensus: &Consensus, mut commands: Vec<Command>) -> Vec<ProposeResult> {
+    let n_commands = commands.len();
+    if n_commands > 1 {
+        let batch = Command::Batch(Batch { commands });
+        commands = match consensus.propose_and_keep(batch).await {
+            (Ok(Ok(Outcome::Batch(verdicts))), _) => return verdicts.into_iter().map(Ok).collect(),
             // The batch changed nothing. Each command is retried alone, so that one bad command does not fail the
             // others.
-            Ok(Err(_)) | Err(ProposeError::TooLarge { .. }) => {}
-            Err(error) => return vec![Err(error); commands.len()],
-        }
+            (Ok(Err(_)) | Err(ProposeError::TooLarge { .. }), Command::Batch(batch)) => {
+                batch.commands
+            }
+            (Ok(_), _) => return vec![Err(ProposeError::Unknown); n_commands],
+            (Err(error), _) => return vec![Err(error); n_commands],
+        };
     }
     join_all(commands.into_iter().map(|it| consensus.propose(it))).await
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_runtime::run_to_completion;
 use regency_state::{Command, Proposal, Verdict};
+use regency_types::{ClusterTime, WallTime};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::backlog::PendingProposal;
@@ -45,18 +46,33 @@ impl Consensus {
     /// See [`ProposeError`]; every variant but [`ProposeError::Unknown`] means that the command was not and will not be
     /// applied.
     pub async fn propose(&self, command: Command) -> Result<Verdict, ProposeError> {
+        let (result, _command) = self.propose_and_keep(command).await;
+        result
+    }
+
+    /// As [`Self::propose`], and gives the command back.
+    pub async fn propose_and_keep(
+        &self,
+        command: Command,
+    ) -> (Result<Verdict, ProposeError>, Command) {
         let started_at = Instant::now();
-        let result = self.propose_unmeasured(command).await;
+        let mut proposal = Proposal {
+            proposed_at: ClusterTime::default(),
+            wall: WallTime::default(),
+            command,
+        };
+        let result = self.propose_unmeasured(&mut proposal).await;
         let outcome = match &result {
             Ok(Ok(_)) => "accepted",
             Ok(Err(_)) => "refused",
             Err(error) => error.label(),
         };
         metrics::proposal(outcome, started_at.elapsed());
-        result
+        (result, proposal.command)
     }
 
-    async fn propose_unmeasured(&self, mut command: Command) -> Result<Verdict, ProposeError> {
+    /// Each attempt sets the times of the proposal.
+    async fn propose_unmeasured(&self, proposal: &mut Proposal) -> Result<Verdict, ProposeError> {
         let inner = &*self.inner;
         let started_at = tokio::time::Instant::now();
         // `lease_wait` is how long a proposal may wait for a newly elected master to start serving.
@@ -68,16 +84,11 @@ impl Consensus {
         loop {
             let session = self.wait_for_session(session_deadline).await?;
             self.check_disk_space()?;
-            self.check_no_divergence(&command)?;
-            self.check_feature_level(&command)?;
-            let proposal = Proposal {
-                proposed_at: session.now(inner.clock.as_ref()),
-                wall: inner.clock.wall(),
-                command,
-            };
-            let bytes = self.encode_within_limit(&proposal)?;
-            // Taken back for a retry, which encodes it with a new time.
-            command = proposal.command;
+            self.check_no_divergence(&proposal.command)?;
+            self.check_feature_level(&proposal.command)?;
+            proposal.proposed_at = session.now(inner.clock.as_ref());
+            proposal.wall = inner.clock.wall();
+            let bytes = self.encode_within_limit(proposal)?;
             if guards.permits.get().is_none() {
                 let permits = self.reserve_in_flight_bytes(bytes.len()).await?;
                 guards.permits.get_or_init(|| permits);
