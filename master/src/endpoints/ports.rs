@@ -50,7 +50,11 @@ impl Rounds for PortRounds {
         cx: &RoundContext,
         last_review: &mut Self::Memory,
     ) -> Result<NextRound, EngineError> {
-        let apps = self.services.catalog(&cx.leader.consensus);
+        let (_, apps) = self
+            .services
+            .feed
+            .followed(&cx.leader.consensus.state())
+            .await;
         if let Some(review) = last_review
             && review.time.elapsed() < REVIEW_PERIOD
             && !regency_endpoints::directory_may_differ(&review.apps, &apps)

@@ -43,7 +43,7 @@ impl Rounds for RollbackRounds {
         let Some(now) = consensus.cluster_time() else {
             return Ok(NextRound::AfterPause);
         };
-        let catalog = services.catalog(consensus);
+        let (_, catalog) = services.feed.followed(&consensus.state()).await;
         let wall = cx.leader.clock.wall();
         let Some(rollback) =
             auto_rollback::due(&catalog, now, wall).find(|it| !refused_ids.contains(&it.failed.id))

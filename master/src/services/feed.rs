@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use regency_raft_store::StateReader;
 use regency_services::Catalog;
@@ -19,6 +20,7 @@ use crate::query::event_position::EventPosition;
 
 /// The maximum number of events that a stream takes at a time.
 const BATCH_MAX: usize = 256;
+const FOLLOW_WAIT_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct ServiceFeed {
@@ -94,11 +96,11 @@ impl ServiceFeed {
             while log.bytes > self.kept_bytes_max
                 && let Some((position, event)) = log.events.pop_front()
             {
-                log.bytes -= event.data.len();
+                log.bytes -= event.bytes();
                 log.complete_after = position;
             }
             for (part, event) in (0..).zip(events) {
-                log.bytes += event.data.len();
+                log.bytes += event.bytes();
                 log.events
                     .push_back((EventPosition { index, part }, Arc::new(event)));
             }
@@ -125,6 +127,20 @@ impl ServiceFeed {
             drop(replaced);
         }
         (applied.index, catalog)
+    }
+
+    /// A catalog with all that is applied now, and its log index. It waits for the feed, which must advance over the
+    /// same entries anyway, and catches up itself only if that takes long.
+    pub(crate) async fn followed(&self, states: &StateReader) -> (u64, Catalog) {
+        let applied_index = states.get().index;
+        let mut catalogs = self.catalogs();
+        if catalogs.borrow().1.is_used() {
+            let following = catalogs.wait_for(|(index, _)| *index >= applied_index);
+            if let Ok(Ok(followed)) = tokio::time::timeout(FOLLOW_WAIT_MAX, following).await {
+                return followed.clone();
+            }
+        }
+        self.caught_up(states)
     }
 
     fn ahead(&self) -> MutexGuard<'_, Option<(u64, Catalog)>> {

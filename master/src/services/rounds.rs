@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use regency_auth::Access;
-use regency_planner::StopPermission;
+use regency_planner::{Assignments, StopPermission};
 use regency_runtime::IdGenerator;
+use regency_services::Catalog;
 use regency_services::engine::{Engine, Round, RoundInputs};
 use regency_state::{ClaimChange, Command, ExpireFilters, Transaction, WriteDocuments};
 use regency_types::ClusterTime;
@@ -87,10 +88,24 @@ impl Rounds for ServiceRounds {
     async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<NextRound, EngineError> {
         let mut engine = Arc::clone(&self.services.engine).lock_owned().await;
         let rounds = self.clone();
+        // Read before the catalog, so that the catalog contains every offer that the report names.
+        let planner = cx.leader.planner_report();
+        let seen = self
+            .services
+            .feed
+            .followed(&cx.leader.consensus.state())
+            .await;
         // The guard moves to the deciding thread and back, so the engine stays locked until the round is committed.
         let decision = cx.spawn_decision(move |leader, now| {
             (
-                decide_and_publish(&rounds, leader, &mut engine, now),
+                decide_and_publish(
+                    &rounds,
+                    leader,
+                    &mut engine,
+                    &planner.assignments,
+                    seen,
+                    now,
+                ),
                 engine,
             )
         });
@@ -184,14 +199,13 @@ fn decide_and_publish(
     rounds: &ServiceRounds,
     leader: &Leader,
     engine: &mut Engine,
+    assignments: &Assignments,
+    (index, catalog): (u64, Catalog),
     now: ClusterTime,
 ) -> Round {
     let start = Instant::now();
-    let index = leader.state().index;
-    // Read before the catalog, so that the catalog contains every offer that the report names.
-    let planner = leader.planner_report();
     let round = engine.round(RoundInputs {
-        catalog: &rounds.services.catalog(&leader.consensus),
+        catalog: &catalog,
         is_attached: &|agent| leader.attachments.is_attached(agent),
         // An app is launched with the rights of the principal that wrote its definition.
         authorize: &|definition| {
@@ -202,7 +216,7 @@ fn decide_and_publish(
                 &leader.config.secret_keys,
             )
         },
-        assignments: &planner.assignments,
+        assignments,
         region: workload::region(leader),
         default_roles: rounds
             .services

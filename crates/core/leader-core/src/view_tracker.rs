@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use regency_allocator::{AgentView, ClusterView, FrameworkRole, FrameworkView};
 use regency_resources::{Reservation, Resource, ResourceKey, Resources, Sign, Tally, Value, role};
-use regency_state::model::{Agent, Framework};
+use regency_state::model::{Agent, Framework, Task};
 use regency_state::{Difference, State, differences, is_charged};
 use regency_types::{AgentId, FrameworkId};
 
@@ -63,12 +63,18 @@ impl ViewTracker {
         let before = std::mem::replace(&mut self.state, after.clone());
         for agent in after.agents_since(&before) {
             self.follow_executors(agent);
+            if agent.before.map(counted_of_agent) == agent.after.map(counted_of_agent) {
+                continue;
+            }
             for (sign, agent) in added_then_subtracted(agent) {
                 let is_attached = self.attached.contains(&agent.id);
                 self.totals.adjust_by_agent(sign, agent, is_attached);
             }
         }
-        for (sign, task) in after.tasks_since(&before).flat_map(added_then_subtracted) {
+        let tasks = after
+            .tasks_since(&before)
+            .filter(|it| it.before.map(counted_of_task) != it.after.map(counted_of_task));
+        for (sign, task) in tasks.flat_map(added_then_subtracted) {
             // A task stops counting for its role when it ends, or when its agent becomes unreachable.
             let is_live_and_reachable = task.is_charged();
             if is_live_and_reachable {
@@ -256,6 +262,20 @@ impl ViewTracker {
         }
         roles
     }
+}
+
+/// All that the totals take from an agent. Reports and acknowledgements change none of it.
+fn counted_of_agent(agent: &Arc<Agent>) -> impl PartialEq {
+    let is_attached = true;
+    (
+        agent.is_registered(),
+        allocation::withhold_reason(agent, is_attached).is_none(),
+        [&agent.total, &agent.allocated, &agent.offered],
+    )
+}
+
+fn counted_of_task(task: &Arc<Task>) -> impl PartialEq {
+    (task.is_charged(), &task.role, &task.resources)
 }
 
 /// Turns the change of a record into adjustments of a total: its new form is added, and its old form is subtracted. A

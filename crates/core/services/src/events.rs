@@ -7,43 +7,63 @@
 mod bodies;
 mod deployments;
 mod instances;
+mod state_change;
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 
 use regency_state::{Difference, differences};
 use regency_types::{TaskState, WallTime};
-use regency_workload::json::timestamp;
 use serde::Serialize;
 use serde_json::json;
 
-use self::bodies::MarathonEvent;
+use self::state_change::{StateChange, StateEvent};
 use crate::{Catalog, PathId, Rights, RunAs, Unrestricted};
 
+/// The identities of the apps that a client must be allowed to see to receive an event. `None` stands for an app whose
+/// identity is unknown, which only administrators may see.
+type Identities = Arc<[Option<RunAs>]>;
+
 /// One event of the stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct StreamEvent {
     /// Its `eventType`.
     pub kind: &'static str,
-    /// Its JSON, on one line.
-    pub data: String,
-    /// The identities of the apps that a client must be allowed to see to receive it. `None` stands for an app whose
-    /// identity is unknown, which only administrators may see.
-    identities: Vec<Option<RunAs>>,
+    body: Body,
+    identities: Identities,
+}
+
+#[derive(Debug, Clone)]
+enum Body {
+    Json(String),
+    /// With its JSON, once a client has read it.
+    State(StateEvent, Arc<StateChange>, OnceLock<Box<str>>),
 }
 
 impl StreamEvent {
     fn new(kind: &'static str, at: WallTime, fields: impl Serialize) -> Self {
-        let event = MarathonEvent {
-            fields,
-            event_type: kind,
-            timestamp: timestamp(at),
-        };
-        let text = serde_json::to_string(&event).expect("the fields are an object");
         Self {
             kind,
-            // A copy has no spare room, which the limit of kept events would not count.
-            data: text.as_str().to_owned(),
-            identities: Vec::new(),
+            body: Body::Json(bodies::encode(kind, at, fields)),
+            identities: Identities::default(),
+        }
+    }
+
+    /// Its JSON, on one line.
+    #[must_use]
+    pub fn data(&self) -> &str {
+        match &self.body {
+            Body::Json(json) => json,
+            Body::State(event, change, json) => json.get_or_init(|| change.encode(*event).into()),
+        }
+    }
+
+    /// About the length of [`Self::data`], whether or not that was read.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match &self.body {
+            Body::Json(json) => json.len(),
+            Body::State(_, change, _) => change.bytes(),
         }
     }
 
@@ -65,10 +85,7 @@ impl StreamEvent {
 /// Returns the events for the changes of one entry: first those of instances, then those of deployments, oldest first.
 #[must_use]
 pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
-    let mut events = EventCollector {
-        catalog: after,
-        all: Vec::new(),
-    };
+    let mut events = EventCollector::new(after);
     // A deployment can advance although the entry did not write its record. The loop over the changed instances
     // therefore both adds their events and collects the deployments to examine afterwards.
     let mut affected_deployments = BTreeSet::new();
@@ -117,10 +134,7 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<StreamEvent> {
 /// Returns the newest event of each app. They make a client that has missed events read the apps again.
 #[must_use]
 pub fn newest_of_each_app(catalog: &Catalog) -> Vec<StreamEvent> {
-    let mut events = EventCollector {
-        catalog,
-        all: Vec::new(),
-    };
+    let mut events = EventCollector::new(catalog);
     for service in catalog.services.values() {
         match (
             service.instances().max_by_key(|it| it.reported_at),
@@ -138,10 +152,7 @@ pub fn newest_of_each_app(catalog: &Catalog) -> Vec<StreamEvent> {
 /// be a load balancer that just lost its master, and must learn of these instances before they terminate.
 #[must_use]
 pub fn being_killed(catalog: &Catalog) -> Vec<StreamEvent> {
-    let mut events = EventCollector {
-        catalog,
-        all: Vec::new(),
-    };
+    let mut events = EventCollector::new(catalog);
     let instances = catalog
         .apps(&Unrestricted)
         .flat_map(|(service, _)| service.instances());
@@ -162,7 +173,6 @@ fn run_as_of_apps<'a>(
         .collect();
     identities.sort();
     identities.dedup();
-    identities.shrink_to_fit();
     identities
 }
 
@@ -170,9 +180,27 @@ fn run_as_of_apps<'a>(
 struct EventCollector<'a> {
     catalog: &'a Catalog,
     all: Vec<StreamEvent>,
+    /// The app of the last instance. The instances of one app follow each other.
+    last_app: Option<(PathId, Identities)>,
 }
 
-impl EventCollector<'_> {
+impl<'a> EventCollector<'a> {
+    fn new(catalog: &'a Catalog) -> Self {
+        Self {
+            catalog,
+            all: Vec::new(),
+            last_app: None,
+        }
+    }
+
+    fn identities_of_app(&mut self, app: &PathId) -> Identities {
+        self.last_app.take_if(|(last, _)| last != app);
+        let (_, identities) = self
+            .last_app
+            .get_or_insert_with(|| (app.clone(), run_as_of_apps(self.catalog, [app]).into()));
+        Arc::clone(identities)
+    }
+
     fn add<'i>(
         &mut self,
         kind: &'static str,
@@ -189,7 +217,7 @@ impl EventCollector<'_> {
         fields: impl Serialize,
     ) {
         self.all.push(StreamEvent {
-            identities,
+            identities: identities.into(),
             ..StreamEvent::new(kind, self.catalog.state.wall(), fields)
         });
     }

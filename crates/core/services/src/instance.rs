@@ -60,7 +60,7 @@ pub(crate) enum Contact {
 impl Instance {
     /// `None` for a task without the labels of an app.
     pub(crate) fn new(task: &Arc<Task>, host: Arc<Host>) -> Option<Self> {
-        let labels = InstanceLabels::from_task_info(&TaskInfo::decode(task.info.to_bytes()).ok()?)?;
+        let labels = InstanceLabels::decode(task.info.to_bytes())?;
         Some(Self::from_status(task, Arc::new(labels), host))
     }
 
@@ -260,8 +260,7 @@ impl Instance {
 
     /// The user and role that it runs as, for ACLs. `secrets` is left empty, even if it uses some.
     pub(crate) fn run_as(&self) -> RunAs {
-        let info =
-            TaskInfo::decode(self.task.info.to_bytes()).expect("its labels were read from it");
+        let info = TaskInfo::decode(self.task.info.to_bytes()).expect("a master has encoded it");
         let user = info.command.and_then(|it| it.user);
         RunAs {
             user: user.unwrap_or_else(|| framework::USER.to_owned()),

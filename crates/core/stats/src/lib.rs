@@ -136,11 +136,18 @@ impl ClusterStats {
             *ends.tasks.entry(end).or_default() += 1;
         }
         self.agents.follow_task(task);
-        if let Some(task) = task.after.filter(|task| uses_resources(task)) {
-            self.roles.add_used(&task.role, &task.resources);
+        let [old, new] = [task.before, task.after].map(|task| {
+            let task = task.filter(|it| uses_resources(it))?;
+            Some((&task.role, &task.resources))
+        });
+        if old == new {
+            return;
         }
-        if let Some(task) = task.before.filter(|task| uses_resources(task)) {
-            self.roles.subtract_used(&task.role, &task.resources);
+        if let Some((role, resources)) = new {
+            self.roles.add_used(role, resources);
+        }
+        if let Some((role, resources)) = old {
+            self.roles.subtract_used(role, resources);
         }
     }
 

@@ -147,6 +147,6 @@ impl Subscriber {
         let id = position
             .map(|position| format!("id: {position}\n"))
             .unwrap_or_default();
-        format!("event: {}\n{id}data: {}\n\n", event.kind, event.data)
+        format!("event: {}\n{id}data: {}\n\n", event.kind, event.data())
     }
 }

@@ -37,22 +37,33 @@ impl<'a> Reconciler<'_, 'a> {
         } else {
             self.directives.kills.get(&self.service.id)
         };
+        let holds = Holds {
+            awaits_agents: self.directives.awaits_agents_after_restore,
+            awaits_turn: self.service.awaits_turn(self.inputs.catalog),
+        };
+        let goal = goal(self.service, holds);
+        if let Goal::Run {
+            newest,
+            fallback: None,
+        } = &goal
+            && requested_ids.is_none()
+            && !holds.awaits_turn
+            && let Some(decision) = self.grow(newest)
+        {
+            return decision;
+        }
         let instances = self.service.instances.values().map(AsRef::as_ref);
         let (requested_kills, active): (Vec<_>, Vec<_>) = instances
             .filter(|it| it.is_active())
             .partition(|it| requested_ids.is_some_and(|ids| ids.contains(it.id())));
-        let mut decision = self.approach_goal(&active);
+        let mut decision = self.approach_goal(goal, holds, &active);
         // The requested kills go first.
         decision.kills.splice(..0, requested_kills);
         decision
     }
 
-    fn approach_goal(&self, active: &[&'a Instance]) -> AppDecision<'a> {
-        let holds = Holds {
-            awaits_agents: self.directives.awaits_agents_after_restore,
-            awaits_turn: self.service.awaits_turn(self.inputs.catalog),
-        };
-        let (newest, fallback) = match goal(self.service, holds) {
+    fn approach_goal(&self, goal: Goal, holds: Holds, active: &[&'a Instance]) -> AppDecision<'a> {
+        let (newest, fallback) = match goal {
             Goal::Leave => return AppDecision::default(),
             Goal::Stop => return self.kill_deleted_instances(active),
             Goal::Run { newest, fallback } => (newest, fallback),

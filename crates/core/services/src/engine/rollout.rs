@@ -24,7 +24,7 @@ use super::free_slots::free_slots;
 use super::kill_order::{keep_groups_even, put_replaced_last};
 use super::kill_selector::KillSelector;
 use super::reconcile::{AppDecision, Reconciler, n_lacking};
-use crate::rollout::{InstanceScope, Share};
+use crate::rollout::{InstanceScope, Mode, Share};
 use crate::{Definition, Instance};
 
 /// The next kills and launches of one app.
@@ -37,6 +37,43 @@ struct RolloutStep<'a> {
 }
 
 impl<'a> Reconciler<'_, 'a> {
+    /// The step of an app that only starts or grows, from its counts alone: a round must not visit the instances of
+    /// every starting app. `None` unless all of them are current, starting or running, and stay where they are.
+    pub(super) fn grow(&self, share: &Share) -> Option<AppDecision<'a>> {
+        let definition = &share.definition;
+        let instances = &self.service.instances;
+        let counts = self.service.counts();
+        let only_grows = share.mode == Mode::Roll
+            && share.scope == InstanceScope::All
+            && !definition.app.every_agent
+            && counts.staged + counts.running == instances.len()
+            && counts.on_draining_agents == 0
+            && instances
+                .by_config
+                .keys()
+                .all(|it| *it == definition.config);
+        let n_lacking = (definition.app.instances as usize)
+            .checked_sub(instances.len())
+            .filter(|_| only_grows)?;
+        let demand = if n_lacking > 0
+            && let Some(hold) = self.launch_refusal(definition)
+        {
+            self.demand_if_any(definition, n_lacking, Some(hold))
+        } else {
+            let n_slots = definition.app.upgrade_bounds().active_max;
+            let step = RolloutStep {
+                kills: Vec::new(),
+                n_launches: n_lacking.min(n_slots.saturating_sub(instances.len())),
+                predecessor: None,
+            };
+            self.demand_for_step(definition, &step, n_lacking, share.scope)
+        };
+        Some(AppDecision {
+            demand,
+            ..AppDecision::default()
+        })
+    }
+
     /// Takes one step of the rolling update towards a share of the goal. It kills none of `spared`.
     pub(super) fn roll_out(
         &self,

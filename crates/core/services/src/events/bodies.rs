@@ -1,10 +1,11 @@
 //! The JSON bodies of the events about app instances, which masters send to the clients of Marathon's event stream,
 //! `/v2/events`. The field names are Marathon's, in which a *run spec* is an app and a *slave* is an agent.
 //!
-//! These events are frequent, since every instance causes them, and each master encodes them itself. They are therefore
-//! structs that serialize directly, which is cheaper than building a `serde_json::Value` as the rarer events do.
+//! These events are frequent, since every instance causes them. They are therefore structs that serialize directly,
+//! which is cheaper than building a `serde_json::Value` as the rarer events do.
 
-use regency_types::{AgentId, TaskId};
+use regency_types::{AgentId, TaskId, WallTime};
+use regency_workload::json::timestamp;
 use serde::Serialize;
 
 use crate::view::bodies::IpAddress;
@@ -13,11 +14,23 @@ use crate::{PathId, Version};
 /// The envelope of every event in the stream, which adds the event's type and time to its own `fields`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct MarathonEvent<T> {
+struct MarathonEvent<T> {
     #[serde(flatten)]
-    pub(super) fields: T,
-    pub(super) event_type: &'static str,
-    pub(super) timestamp: String,
+    fields: T,
+    event_type: &'static str,
+    timestamp: String,
+}
+
+/// The JSON of an event, on one line.
+pub(super) fn encode(kind: &'static str, at: WallTime, fields: impl Serialize) -> String {
+    let event = MarathonEvent {
+        fields,
+        event_type: kind,
+        timestamp: timestamp(at),
+    };
+    let text = serde_json::to_string(&event).expect("the fields are an object");
+    // A copy has no spare room, which the limit of kept events would not count.
+    text.as_str().to_owned()
 }
 
 /// The fields of `status_update_event`, which reports the Mesos state of an instance's task, such as `TASK_RUNNING`.

@@ -1,13 +1,16 @@
 //! The Marathon events about an instance: changes of its state, readiness and health.
 
+use std::sync::{Arc, OnceLock};
+
 use regency_types::TaskState;
 use regency_wire::v1;
 use serde_json::json;
 
-use super::EventCollector;
-use super::bodies::{HealthStatusChange, InstanceChange, InstanceHealthChange, StatusUpdate};
+use super::bodies::{HealthStatusChange, InstanceHealthChange};
+use super::state_change::{StateChange, StateEvent};
+use super::{Body, EventCollector, StreamEvent};
+use crate::Instance;
 use crate::instance::instance_id_of_task;
-use crate::{Instance, view};
 
 impl EventCollector<'_> {
     /// Adds the events for a change of an instance's state, readiness or health.
@@ -95,39 +98,23 @@ impl EventCollector<'_> {
         }
     }
 
-    /// Adds both events of a new state: `status_update_event` and `instance_changed_event`.
     fn add_state_change(&mut self, instance: &Instance, state: TaskState) {
-        self.add_status_update(instance, state);
-        let condition = match state {
-            TaskState::Lost | TaskState::GoneByOperator => TaskState::Gone,
-            other => other,
-        };
-        // Marathon spells `TASK_RUNNING` as `Running`.
-        let (initial, rest) = condition.name().trim_start_matches("TASK_").split_at(1);
-        let fields = InstanceChange {
-            instance_id: instance_id_of_task(instance.id()),
-            condition: format!("{initial}{}", rest.to_lowercase()),
-            run_spec_id: instance.app(),
-            run_spec_version: instance.version(),
-            agent_id: &instance.task.agent,
-            host: instance.hostname(),
-        };
-        self.add("instance_changed_event", [instance.app()], fields);
+        let events = [StateEvent::StatusUpdate, StateEvent::InstanceChange];
+        self.add_state_events(instance, state, &events);
     }
 
     pub(super) fn add_status_update(&mut self, instance: &Instance, state: TaskState) {
-        let fields = StatusUpdate {
-            app_id: instance.app(),
-            task_id: instance.id(),
-            task_status: state.name(),
-            message: &instance.message,
-            version: instance.version(),
-            slave_id: &instance.task.agent,
-            host: instance.hostname(),
-            ports: instance.ports(),
-            ip_addresses: view::task::addresses(instance),
-        };
-        self.add("status_update_event", [instance.app()], fields);
+        self.add_state_events(instance, state, &[StateEvent::StatusUpdate]);
+    }
+
+    fn add_state_events(&mut self, instance: &Instance, state: TaskState, events: &[StateEvent]) {
+        let change = Arc::new(StateChange::new(instance, state, self.catalog.state.wall()));
+        let identities = self.identities_of_app(instance.app());
+        self.all.extend(events.iter().map(|event| StreamEvent {
+            kind: event.kind(),
+            body: Body::State(*event, Arc::clone(&change), OnceLock::new()),
+            identities: Arc::clone(&identities),
+        }));
     }
 }
 

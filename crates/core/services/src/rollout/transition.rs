@@ -52,7 +52,15 @@ pub(crate) fn next(
         service,
         now,
     };
-    let is_seen_serving = matches!(&event, Event::Observed { is_attached } if before.has_candidate() && step.seen_serving(is_attached).next().is_some());
+    let is_seen_serving = match &event {
+        // The count saves a walk over the instances while none of them serves.
+        Event::Observed { is_attached }
+            if before.has_candidate() && service.counts().up_to_date > 0 =>
+        {
+            step.seen_serving(is_attached).next().is_some()
+        }
+        _ => false,
+    };
     let mut candidate = before.candidate.clone();
     match (event, &mut candidate) {
         (Event::Defined(new), _) => return step.define(&new),

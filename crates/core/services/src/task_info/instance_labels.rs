@@ -1,7 +1,9 @@
 //! The task labels that mark a task as an instance of an app. Running tasks keep them, so they are a stored format.
 
+use prost::Message;
+use prost::bytes::Bytes;
 use regency_wire::upstreams::{self, BoundUpstreams};
-use regency_wire::v1::TaskInfo;
+use regency_wire::v1::{HealthCheck, Labels, TaskInfo};
 
 use super::{InstanceLaunch, comma_separated};
 use crate::{PathId, Version};
@@ -41,6 +43,15 @@ pub(crate) struct InstanceLabels {
     /// How long the instance must run before it serves, if the app sets a minimum uptime or is upgraded without
     /// checks. It is stored in the label `uptime`.
     warm_up_seconds: Option<u16>,
+}
+
+/// The fields of `mesos.v1.TaskInfo` that [`InstanceLabels`] are read from.
+#[derive(Message)]
+struct LabeledTask {
+    #[prost(message, optional, boxed, tag = "8")]
+    health_check: Option<Box<HealthCheck>>,
+    #[prost(message, optional, tag = "10")]
+    labels: Option<Labels>,
 }
 
 impl InstanceLabels {
@@ -104,7 +115,17 @@ impl InstanceLabels {
         1000 * u64::from(self.warm_up_seconds.unwrap_or(default))
     }
 
-    pub(crate) fn from_task_info(task: &TaskInfo) -> Option<Self> {
+    /// Reads them from an encoded `TaskInfo`, without decoding its command and environment.
+    pub(crate) fn decode(task_info: Bytes) -> Option<Self> {
+        let parts = LabeledTask::decode(task_info).ok()?;
+        Self::from_task_info(&TaskInfo {
+            health_check: parts.health_check,
+            labels: parts.labels,
+            ..TaskInfo::default()
+        })
+    }
+
+    fn from_task_info(task: &TaskInfo) -> Option<Self> {
         let labels = &task.labels.as_ref()?.labels;
         let label = |name| {
             let found = labels

@@ -129,7 +129,7 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
         service_ports: definition
             .map(|it| it.app.service_ports())
             .unwrap_or_default(),
-        ip_addresses: addresses(instance),
+        ip_addresses: addresses(&instance.addresses),
         health_check_results: health.map(|it| vec![it; n_checks]).unwrap_or_default(),
         local_volumes: volumes(instance.app(), &instance.task.resources),
         staged_at: instance.task.statuses.first().map(|it| timestamp(it.wall)),
@@ -142,7 +142,7 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
     })
 }
 
-pub(crate) fn addresses(instance: &Instance) -> Vec<IpAddress<'_>> {
+pub(crate) fn addresses(addresses: &[String]) -> Vec<IpAddress<'_>> {
     let protocol = |address: &str| {
         if address.contains(':') {
             "IPv6"
@@ -150,8 +150,7 @@ pub(crate) fn addresses(instance: &Instance) -> Vec<IpAddress<'_>> {
             "IPv4"
         }
     };
-    instance
-        .addresses
+    addresses
         .iter()
         .map(|it| IpAddress {
             ip_address: it.as_str().into(),

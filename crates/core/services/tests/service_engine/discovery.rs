@@ -223,7 +223,7 @@ fn load_balancers_are_offered_an_instance_only_while_it_is_ready() {
         let events = events::between(&before, &cluster.catalog).into_iter();
         // The agent sends its next status only after the engine has acknowledged this one.
         cluster.run();
-        events.map(|it| it.data).collect::<String>()
+        events.map(|it| it.data().to_owned()).collect::<String>()
     };
     let mut cluster = Fixture::new(&["a"]);
     cluster.put(
@@ -256,7 +256,7 @@ fn load_balancers_are_offered_an_instance_only_while_it_is_ready() {
             assert_eq!(stream.contains(offer), is_ready, "{offer}: {stream}");
         }
         let resumed = events::newest_of_each_app(&cluster.catalog);
-        assert!(resumed[0].data.contains(state), "{resumed:?}");
+        assert!(resumed[0].data().contains(state), "{resumed:?}");
         let (web, definition) = cluster.catalog.app(&id("web"), &Unrestricted).unwrap();
         let states: Vec<_> = view::task::app_tasks(web)
             .map(|mut it| it["state"].take())
