@@ -33,9 +33,12 @@ pub(crate) fn runtime(threads: usize, nice: i32) -> io::Result<Runtime> {
             let _ = set_nice(process_nice);
         })
         .enable_all();
-    if nice < process_nice {
-        builder.on_thread_park(move || set_worker_nice(nice));
-    }
+    builder.on_thread_park(move || {
+        if nice < process_nice {
+            set_worker_nice(nice);
+        }
+        regency_runtime::heap::release_if_due();
+    });
     builder.build()
 }
 

@@ -41,6 +41,7 @@ pub(crate) fn serve(
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(processors::agent_threads())
         .thread_name("agents")
+        .on_thread_park(regency_runtime::heap::release_if_due)
         .enable_all()
         .build()
         .context("cannot make the runtime that serves agents")?;

@@ -10,6 +10,7 @@ pub mod clock;
 pub mod completion;
 pub mod dial;
 pub mod files;
+pub mod heap;
 pub mod huge_pages;
 pub mod ids;
 pub mod memory;

@@ -21,3 +21,9 @@ pub(crate) async fn trim_periodically() -> Infallible {
         mi_collect(true);
     }
 }
+
+/// Releases the free pages of the calling thread. Pages go to the system once they have been free for a second
+/// (`purge_delay` in mimalloc's `src/options.c`), so a busy process does not fault them in again.
+pub(crate) fn release_of_thread() {
+    mi_collect(false);
+}

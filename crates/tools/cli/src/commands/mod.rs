@@ -165,7 +165,9 @@ fn run_component(
     // Installed before the first measurement; the component serves the metrics.
     regency_telemetry::install_metrics()?;
     version::BUILD.export(name);
+    regency_runtime::heap::set_release(crate::heap::release_of_thread);
     tokio::runtime::Builder::new_multi_thread()
+        .on_thread_park(regency_runtime::heap::release_if_due)
         .enable_all()
         .build()
         .context("cannot start the runtime")?
