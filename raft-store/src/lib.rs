@@ -18,7 +18,8 @@
 //! - A member is a node id with the incarnation of its data directory; see `identity`.
 
 mod adaptive_timing;
-pub mod config;
+pub mod compression;
+mod config;
 mod consensus;
 mod convert;
 mod data_dir;

@@ -18,7 +18,7 @@ use super::backlog::PendingProposal;
 use super::handle::Consensus;
 use super::propose_error::ProposeError;
 use crate::leader::{Session, WriteError, classify_write_result, write};
-use crate::metrics;
+use crate::{compression, metrics};
 
 /// Bytes per permit of the in-flight limit.
 pub(crate) const PERMIT_BYTES: usize = 256;
@@ -90,7 +90,9 @@ impl Consensus {
             proposal.wall = inner.clock.wall();
             let bytes = self.encode_within_limit(proposal)?;
             if guards.permits.get().is_none() {
-                let permits = self.reserve_in_flight_bytes(bytes.len()).await?;
+                let permits = self
+                    .reserve_in_flight_bytes(compression::expanded_len(&bytes))
+                    .await?;
                 guards.permits.get_or_init(|| permits);
             }
             if inner.gate.is_in_doubt() {
@@ -128,7 +130,7 @@ impl Consensus {
     }
 
     fn encode_within_limit(&self, proposal: &Proposal) -> Result<Bytes, ProposeError> {
-        let bytes = Bytes::from(regency_stored::encode_proposal(proposal));
+        let bytes = regency_stored::encode_proposal(proposal);
         let bytes_max = self.proposal_bytes_max();
         if bytes.len() > bytes_max {
             return Err(ProposeError::TooLarge {
@@ -136,7 +138,7 @@ impl Consensus {
                 bytes_max,
             });
         }
-        Ok(bytes)
+        Ok(compression::compress(bytes, &proposal.command, self.feature_level()).into())
     }
 
     /// Reserves `bytes` of the limit on proposals in flight. The wait for room has the same time limit as the wait for

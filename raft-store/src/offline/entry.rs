@@ -73,7 +73,7 @@ pub(crate) fn content(record: &Record) -> LogContent {
             },
             Err(error) => unreadable(&error),
         },
-        RecordKind::Proposal => match regency_stored::decode_proposal(&record.payload) {
+        RecordKind::Proposal => match crate::compression::decode_entry(&record.payload) {
             Ok(proposal) => LogContent::Proposal {
                 command: proposal.command.name(),
                 details: format!("{:?}", proposal.command),

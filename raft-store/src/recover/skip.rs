@@ -98,7 +98,7 @@ fn inspect_entry(dir: &Path, index: u64) -> Result<(SkipPlan, DataDir), RecoverE
     }
     let digest = SkippedEntry::digest_of(&record.payload);
     let skip = SkippedEntry { index, digest };
-    let command = regency_stored::decode_proposal(&record.payload);
+    let command = crate::compression::decode_entry(&record.payload);
     let plan = SkipPlan {
         index,
         term: record.at.term,

@@ -211,7 +211,9 @@ impl StateMachine {
                     .update_divergence(&self.state, self.membership.membership());
             }
             EntryPayload::Normal(proposal) => {
-                self.outgoing.schedule.count_applied(proposal.bytes.len());
+                self.outgoing
+                    .schedule
+                    .count_applied(crate::compression::expanded_len(&proposal.bytes));
                 let applied = self.apply_proposal(at, &proposal.bytes)?;
                 verdict = Some(applied.verdict);
                 operations = applied.operations;
@@ -248,7 +250,7 @@ impl StateMachine {
             tracing::warn!(log_index = at.index, "skipping poisoned log entry");
             return Ok(poisoned(at));
         }
-        let proposal = regency_stored::decode_proposal(bytes).map_err(|error| {
+        let proposal = crate::compression::decode_entry(bytes).map_err(|error| {
             tracing::error!(
                 log_index = at.index,
                 term = at.leader_id.term,
@@ -296,7 +298,7 @@ impl StateMachine {
     fn rebuild_state(&self) -> io::Result<State> {
         let mut state = self.published.borrow().state.clone();
         for (index, bytes) in &self.unpublished {
-            let proposal = regency_stored::decode_proposal(bytes).map_err(io::Error::other)?;
+            let proposal = crate::compression::decode_entry(bytes).map_err(io::Error::other)?;
             (self.apply)(&mut state, *index, &proposal);
         }
         Ok(state)

@@ -34,12 +34,16 @@
 //! | 19 | agents that go down only when their instances and attempts have ended, after [`Command::StartMaintenance`]; in documents, apps with `expand` |
 //! | 20 | in documents, the last failures of each app |
 //! | 21 | any command in a [`Command::Batch`] |
+//! | 22 | compressed entries; an update of a living instance is acknowledged when it is applied |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 21;
+pub const FEATURE_LEVEL: u32 = 22;
+
+/// The level from which on entries may be compressed, and the updates of living instances need no acknowledgement by their engine.
+pub const FEATURE_LEVEL_COMPRESSED_ENTRIES: u32 = 22;
 
 /// The level from which on a batch may hold any command.
 pub const FEATURE_LEVEL_SHARED_ENTRIES: u32 = 21;

@@ -160,10 +160,18 @@ impl FrameworkId {
     /// Whether it is the id of one of these two frameworks, which run in the leading master.
     #[must_use]
     pub fn is_builtin(&self) -> bool {
-        [Self::SERVICES_PREFIX, Self::JOBS_PREFIX]
-            .into_iter()
-            .filter_map(|prefix| self.as_str().strip_prefix(prefix))
-            .any(|number| number.parse::<u32>().is_ok())
+        self.is_of_services() || self.is_number_after(Self::JOBS_PREFIX)
+    }
+
+    /// Whether it is the id of the framework that runs the instances of apps.
+    #[must_use]
+    pub fn is_of_services(&self) -> bool {
+        self.is_number_after(Self::SERVICES_PREFIX)
+    }
+
+    fn is_number_after(&self, prefix: &str) -> bool {
+        let number = self.as_str().strip_prefix(prefix);
+        number.is_some_and(|it| it.parse::<u32>().is_ok())
     }
 }
 

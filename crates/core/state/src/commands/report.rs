@@ -21,10 +21,11 @@ use regency_types::{AgentId, TaskKey, TaskState};
 
 use crate::applied::ApplyResult;
 use crate::bounds;
-use crate::command::{ApplyReports, ReportedUpdate, ResyncAgent, TaskReport};
+use crate::command::{AcknowledgeUpdate, ApplyReports, ReportedUpdate, ResyncAgent, TaskReport};
 use crate::commands::agent::{agent_with_epoch, mark_task_lost};
-use crate::commands::outbox;
+use crate::commands::{outbox, task};
 use crate::effect::Effect;
+use crate::level::FEATURE_LEVEL_COMPRESSED_ENTRIES;
 use crate::model::{Agent, AgentCommand, StatusReason, Task, UnackedUpdate};
 use crate::outcome::Outcome;
 use crate::state::State;
@@ -155,6 +156,14 @@ pub(crate) fn apply_task_report(
         effects.push(Effect::SendUpdate {
             task: report.task.clone(),
         });
+        if needs_no_acknowledgement(state, &task, head) {
+            let acknowledgement = AcknowledgeUpdate {
+                task: task.key.clone(),
+                agent: agent.clone(),
+                uuid: head.uuid,
+            };
+            effects.extend(task::acknowledge(state, &acknowledgement).effects);
+        }
     }
     match latest {
         // No task returns to STAGING, the masters' state for a launch without any report. The other two are states that
@@ -162,6 +171,14 @@ pub(crate) fn apply_task_report(
         TaskState::Staging | TaskState::Unreachable | TaskState::Unknown => {}
         _ => advance_task_state(state, agent, &report.task, latest, effects),
     }
+}
+
+/// The engine of apps reads statuses from the state, so storing one delivers it. It acknowledges only the end of an
+/// instance, which removes the task, once it has recorded what it needs of that.
+fn needs_no_acknowledgement(state: &State, task: &Task, head: &ReportedUpdate) -> bool {
+    state.feature_level() >= FEATURE_LEVEL_COMPRESSED_ENTRIES
+        && task.key.framework.is_of_services()
+        && !head.state.is_terminal()
 }
 
 /// Stores `head` as the update that the framework must acknowledge next.

@@ -31,6 +31,42 @@ fn a_report_is_applied_once() {
 }
 
 #[test]
+fn only_an_update_of_a_living_instance_is_acknowledged_when_it_is_applied() {
+    let newest = FEATURE_LEVEL_COMPRESSED_ENTRIES;
+    for (framework, level, reported, is_acknowledged) in [
+        ("regency-services-0", newest, TaskState::Running, true),
+        ("regency-services-0", newest, TaskState::Failed, false),
+        ("regency-services-0", newest - 1, TaskState::Running, false),
+        ("regency-jobs-0", newest, TaskState::Running, false),
+        (
+            "regency-services-of-mine",
+            newest,
+            TaskState::Running,
+            false,
+        ),
+    ] {
+        let mut given = TestCluster::new();
+        given.state.raise_feature_level(level);
+        let agent = given.agent(1, "cpus:4");
+        let framework = given.subscribe(Some(framework.parse().expect("an id")), 1);
+        let offer = given.offer(&framework, &agent, "cpus:4");
+        let tasks = vec![TestCluster::task("t", &agent, "cpus:1")];
+        given.ok(TestCluster::accept(&framework, &[offer], tasks));
+        let key = TestCluster::key(&framework, "t");
+        let effects = given.report(&agent, &key, 1, reported).effects;
+        let task = given.state.task(&key).expect("it stays");
+        let case = format!("{framework} at {level}, {reported:?}");
+        assert!(task.state == reported && !task.status.is_empty(), "{case}");
+        let observed = [
+            task.unacked.is_none(),
+            matches!(given.outbox(&agent)[..], [AgentCommand::Acknowledge { .. }]),
+            effects.contains(&Effect::SyncAgent { agent }),
+        ];
+        assert_eq!(observed, [is_acknowledged; 3], "{case}");
+    }
+}
+
+#[test]
 fn reports_without_updates_only_move_the_cursor() {
     let (mut given, agent, ..) = TestCluster::with_task();
     assert_eq!(given.outbox(&agent).len(), 1);
