@@ -8,6 +8,7 @@ mod convert;
 #[cfg(test)]
 mod entry_tests;
 mod executor;
+mod held_messages;
 mod incoming;
 mod inventory;
 mod leader_hints;

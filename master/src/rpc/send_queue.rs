@@ -1,17 +1,15 @@
 //! The messages of a session that its stream has no room for yet. They wait here, in order, so that the session keeps
 //! reading from an agent behind a slow link.
-//!
-//! The *confirmation* that reports are committed is held for the next message. That is mostly their acknowledgement,
-//! so both take one write to the socket.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use prost::Message as _;
 use regency_leader_core::session::message::NumberedInstruction;
 use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
 use tokio::time::Instant;
+
+use super::held_messages::HeldMessages;
 
 /// The maximum number of commands in one message.
 const BATCH_COMMANDS_MAX: usize = 256;
@@ -20,8 +18,6 @@ const BATCH_COMMANDS_MAX: usize = 256;
 const BATCH_BYTES_MAX: usize = 32 << 10;
 /// Messages other than commands that may wait. Commands are bounded by the outbox in the state.
 const MESSAGES_MAX: usize = 1024;
-/// An agent sends only 64 messages of reports without a confirmation.
-const CONFIRMATION_HOLD_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 enum QueueEntry {
@@ -37,13 +33,7 @@ enum QueueEntry {
 pub(super) struct SendQueue {
     entries: VecDeque<QueueEntry>,
     n_non_commands: usize,
-    held_confirmation: Option<HeldConfirmation>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct HeldConfirmation {
-    report_seq: u64,
-    due_at: Instant,
+    pub(super) held: HeldMessages,
 }
 
 impl SendQueue {
@@ -55,34 +45,31 @@ impl SendQueue {
         self.n_non_commands > MESSAGES_MAX
     }
 
-    /// It replaces an earlier confirmation that is still held, and is due when that was.
-    pub(super) fn hold_confirmation(&mut self, report_seq: u64, now: Instant) {
-        let due_at = self
-            .confirmation_due_at()
-            .unwrap_or(now + CONFIRMATION_HOLD_MAX);
-        self.held_confirmation = Some(HeldConfirmation { report_seq, due_at });
-    }
-
-    pub(super) fn confirmation_due_at(&self) -> Option<Instant> {
-        self.held_confirmation.map(|it| it.due_at)
-    }
-
-    pub(super) fn release_confirmation(&mut self) {
-        if let Some(HeldConfirmation { report_seq, .. }) = self.held_confirmation.take() {
+    /// Queues what was held.
+    pub(super) fn release_held(&mut self) {
+        let Some(held) = self.held.take() else { return };
+        if let Some(report_seq) = held.report_seq {
             self.push(ToAgent::ReportsCommitted(wire::ReportsCommitted {
                 report_seq,
             }));
         }
+        self.entries.extend(
+            held.acknowledgements
+                .into_iter()
+                .map(QueueEntry::UnencodedCommand),
+        );
     }
 
-    pub(super) fn push_commands(&mut self, commands: Vec<NumberedInstruction>) {
-        self.release_confirmation();
-        self.entries
-            .extend(commands.into_iter().map(QueueEntry::UnencodedCommand));
+    pub(super) fn push_commands(&mut self, commands: Vec<NumberedInstruction>, now: Instant) {
+        if let Some(commands) = self.held.hold_acknowledgements(commands, now) {
+            self.release_held();
+            self.entries
+                .extend(commands.into_iter().map(QueueEntry::UnencodedCommand));
+        }
     }
 
     pub(super) fn push(&mut self, message: ToAgent) {
-        self.release_confirmation();
+        self.release_held();
         self.n_non_commands += 1;
         self.entries.push_back(QueueEntry::Message(message));
     }
@@ -153,25 +140,15 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_confirmation_goes_with_the_next_message_or_when_the_first_is_due() {
-        let confirmation =
-            |report_seq| ToAgent::ReportsCommitted(wire::ReportsCommitted { report_seq });
-        let start = Instant::now();
+    fn what_is_held_goes_before_the_next_message() {
         let mut queue = SendQueue::default();
-        queue.hold_confirmation(1, start);
-        queue.hold_confirmation(2, start + CONFIRMATION_HOLD_MAX / 2);
+        queue.held.hold_confirmation(2, Instant::now());
         assert_eq!(queue.pop(encode), None);
-        assert_eq!(
-            queue.confirmation_due_at(),
-            Some(start + CONFIRMATION_HOLD_MAX)
-        );
         let other = ToAgent::Reservations(wire::Reservations::default());
         queue.push(other.clone());
-        queue.hold_confirmation(3, start);
-        queue.release_confirmation();
         let sent = Vec::from_iter(std::iter::from_fn(|| queue.pop(encode)));
-        assert_eq!(sent, [confirmation(2), other, confirmation(3)]);
-        assert_eq!(queue.confirmation_due_at(), None);
+        let confirmation = ToAgent::ReportsCommitted(wire::ReportsCommitted { report_seq: 2 });
+        assert_eq!(sent, [confirmation, other]);
     }
 
     #[test]
@@ -181,9 +158,9 @@ mod tests {
             instruction: Instruction::DropGroup(Vec::new()),
         };
         let mut queue = SendQueue::default();
-        queue.push_commands((1..=6).map(command).collect());
+        queue.push_commands((1..=6).map(command).collect(), Instant::now());
         queue.push(ToAgent::Reservations(wire::Reservations::default()));
-        queue.push_commands(vec![command(7)]);
+        queue.push_commands(vec![command(7)], Instant::now());
         let sent: Vec<Vec<u64>> = std::iter::from_fn(|| queue.pop(encode))
             .map(|message| match message {
                 ToAgent::Commands(batch) => {

@@ -18,12 +18,13 @@ impl SessionDriver<'_> {
     pub(super) async fn send(&mut self, message: OutboundMessage) -> Result<(), SessionEnded> {
         let message = match message {
             OutboundMessage::Commands(commands) => {
-                self.send_queue.push_commands(commands);
+                self.send_queue.push_commands(commands, Instant::now());
                 return self.flush().await;
             }
             OutboundMessage::ReportsCommitted(report_seq) => {
                 failpoint!(before("reports-committed"));
                 self.send_queue
+                    .held
                     .hold_confirmation(report_seq, Instant::now());
                 return Ok(());
             }
@@ -75,17 +76,18 @@ impl SessionDriver<'_> {
         })
     }
 
-    /// The time of the next ping, or of a held confirmation if that is earlier.
+    /// The time of the next ping, or of held messages if that is earlier.
     pub(super) fn next_due_at(&self) -> Instant {
         let ping_at = self.pings.next_ping_at();
         self.send_queue
-            .confirmation_due_at()
+            .held
+            .due_at()
             .map_or(ping_at, |it| it.min(ping_at))
     }
 
-    /// Sends a held confirmation, and a ping if one is due. Ends the session of a silent agent.
+    /// Sends the held messages, and a ping if one is due. Ends the session of a silent agent.
     pub(super) async fn send_due(&mut self) -> Result<(), SessionEnded> {
-        self.send_queue.release_confirmation();
+        self.send_queue.release_held();
         self.flush().await?;
         if Instant::now() < self.pings.next_ping_at() {
             return Ok(());
