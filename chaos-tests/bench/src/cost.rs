@@ -246,9 +246,15 @@ async fn reattach(program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
     let n_agents = 40_000 / shrink;
     let testbed = Testbed::start(program, n_agents).await?;
     sleep(PING_INTERVAL_MAX / shrink).await;
-    let seconds = testbed.fail_over().await?.as_secs_f64();
-    Ok(vec![(
-        format!("seconds until {n_agents} agents are back"),
-        seconds,
-    )])
+    let (took, n_attempts) = testbed.fail_over().await?;
+    Ok(vec![
+        (
+            format!("seconds until {n_agents} agents are back"),
+            took.as_secs_f64(),
+        ),
+        (
+            "  attempts of each".to_owned(),
+            n_attempts as f64 / f64::from(n_agents),
+        ),
+    ])
 }

@@ -93,8 +93,9 @@ impl Testbed {
             .await
     }
 
-    /// Kills the leader, and returns the time until all agents are attached to the next one.
-    pub(crate) async fn fail_over(mut self) -> anyhow::Result<Duration> {
+    /// Kills the leader, and returns the time until all agents are attached to the next one, and their attempts.
+    pub(crate) async fn fail_over(mut self) -> anyhow::Result<(Duration, u64)> {
+        let n_earlier_attempts = self.fleet.counts.attempts.load(Relaxed);
         let (leader, _) = self.cluster.whole().await?;
         let n_agents = self.fleet.counts.attached.load(Relaxed);
         let n_detached = self.fleet.counts.detached.load(Relaxed);
@@ -105,9 +106,10 @@ impl Testbed {
         self.wait_for("returns", n_agents, |it| &it.attached)
             .await?;
         let took = began.elapsed();
+        let n_attempts = self.fleet.counts.attempts.load(Relaxed) - n_earlier_attempts;
         drop(self.fleet);
         self.cluster.stop().await?;
-        Ok(took)
+        Ok((took, n_attempts))
     }
 
     async fn wait_for(

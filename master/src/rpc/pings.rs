@@ -3,7 +3,7 @@
 //! The schedule has the interval between pings, and the timeout after which a silent stream is closed. That timeout is
 //! extended while a large command is sent again to an agent that has just attached.
 //!
-//! An agent's *phase* is the fraction of the interval after which it gets its first ping. The time of each ping is
+//! An agent's *phase* is the fraction of the interval after which it gets its first ping, in a small cluster. The time of each ping is
 //! rounded down to the start of a *slot* of 50 ms. For example, with an interval of 1 s, phase 8 of 64 means 125 ms.
 //! If the leader's clock shows 1,000 ms, that ping is due at 1,100 ms.
 
@@ -56,7 +56,9 @@ impl Pinger {
         self.agent_to_check_for_large_commands = Some(agent.clone());
         self.schedule = self.evaluate_schedule(leader);
         let phase = (generation % u64::from(PHASES)) as u32;
-        self.next_ping_at = slot_within(leader, self.schedule.interval * phase / PHASES);
+        let delay =
+            self.schedule.quiet_after_attachment() + self.schedule.interval * phase / PHASES;
+        self.next_ping_at = slot_within(leader, delay);
     }
 
     /// Returns the cluster's schedule, with a timeout that is long enough to transfer the agent's largest unconfirmed

@@ -59,6 +59,13 @@ impl PingSchedule {
             reattach_spread: Duration::from_millis(spread_ms as u64),
         }
     }
+
+    /// The time after an attachment in which the agent is not pinged: the others may still be returning. It takes at
+    /// most one of the intervals that the timeout allows.
+    #[must_use]
+    pub fn quiet_after_attachment(&self) -> Duration {
+        (self.reattach_spread * 2).min(self.interval)
+    }
 }
 
 /// Returns the maximum retry delay for a refused agent, if `n_absent` agents are not attached.
@@ -140,6 +147,21 @@ mod tests {
         (0..10_000).for_each(|_| schedule.count(500));
         assert_eq!(schedule.defer(1_500), Duration::from_micros(200));
         assert_eq!(schedule.defer(2_500), REGISTRATION_INTERVAL_MAX);
+    }
+
+    #[test]
+    fn the_first_ping_waits_for_the_returns_but_comes_well_within_the_timeout() {
+        for (n_agents, timeout_s, quiet_ms) in [
+            (499, 75, 0),
+            (10_000, 75, 2_000),
+            (40_000, 75, 6_250),
+            (40_000, 15, 2_000),
+        ] {
+            let schedule = PingSchedule::for_cluster(n_agents, Duration::from_secs(timeout_s), 2);
+            let quiet = schedule.quiet_after_attachment();
+            assert_eq!(quiet.as_millis(), quiet_ms);
+            assert!(quiet + schedule.interval * 2 <= schedule.timeout);
+        }
     }
 
     #[test]
