@@ -20,10 +20,10 @@ static PLAIN_KEYS: LazyLock<[ResourceKey; 5]> =
 /// A [`ResourceKey`] that its copies share until they are changed.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(from = "ResourceKey", into = "ResourceKey")]
-pub struct SharedKey(Storage);
+pub struct SharedKey(KeyStorage);
 
 #[derive(Clone)]
-enum Storage {
+enum KeyStorage {
     Plain(&'static ResourceKey),
     Other(Arc<ResourceKey>),
 }
@@ -33,14 +33,14 @@ impl SharedKey {
     #[must_use]
     pub fn new(name: &str) -> Self {
         match PLAIN_KEYS.iter().find(|it| it.name == name) {
-            Some(plain) => Self(Storage::Plain(plain)),
+            Some(plain) => Self(KeyStorage::Plain(plain)),
             None => ResourceKey::new(name).into(),
         }
     }
 
     /// Brings parts whose order means nothing into one order.
     pub(crate) fn normalized(self) -> Self {
-        if matches!(self.0, Storage::Plain(_)) {
+        if matches!(self.0, KeyStorage::Plain(_)) {
             return self;
         }
         let mut key = ResourceKey::from(self);
@@ -52,8 +52,8 @@ impl SharedKey {
 impl From<ResourceKey> for SharedKey {
     fn from(key: ResourceKey) -> Self {
         match PLAIN_KEYS.iter().find(|it| **it == key) {
-            Some(plain) => Self(Storage::Plain(plain)),
-            None => Self(Storage::Other(Arc::new(key))),
+            Some(plain) => Self(KeyStorage::Plain(plain)),
+            None => Self(KeyStorage::Other(Arc::new(key))),
         }
     }
 }
@@ -61,8 +61,8 @@ impl From<ResourceKey> for SharedKey {
 impl From<SharedKey> for ResourceKey {
     fn from(key: SharedKey) -> Self {
         match key.0 {
-            Storage::Plain(plain) => plain.clone(),
-            Storage::Other(other) => Arc::unwrap_or_clone(other),
+            KeyStorage::Plain(plain) => plain.clone(),
+            KeyStorage::Other(other) => Arc::unwrap_or_clone(other),
         }
     }
 }
@@ -72,18 +72,18 @@ impl Deref for SharedKey {
 
     fn deref(&self) -> &ResourceKey {
         match &self.0 {
-            Storage::Plain(plain) => plain,
-            Storage::Other(other) => other,
+            KeyStorage::Plain(plain) => plain,
+            KeyStorage::Other(other) => other,
         }
     }
 }
 
 impl DerefMut for SharedKey {
     fn deref_mut(&mut self) -> &mut ResourceKey {
-        if let Storage::Plain(plain) = self.0 {
-            self.0 = Storage::Other(Arc::new(plain.clone()));
+        if let KeyStorage::Plain(plain) = self.0 {
+            self.0 = KeyStorage::Other(Arc::new(plain.clone()));
         }
-        let Storage::Other(other) = &mut self.0 else {
+        let KeyStorage::Other(other) = &mut self.0 else {
             unreachable!("a plain key was just copied");
         };
         Arc::make_mut(other)
@@ -93,7 +93,7 @@ impl DerefMut for SharedKey {
 impl Ord for SharedKey {
     fn cmp(&self, other: &Self) -> Ordering {
         match (&self.0, &other.0) {
-            (Storage::Plain(a), Storage::Plain(b)) => {
+            (KeyStorage::Plain(a), KeyStorage::Plain(b)) => {
                 std::ptr::from_ref(*a).cmp(&std::ptr::from_ref(*b))
             }
             _ => ResourceKey::cmp(self, other),

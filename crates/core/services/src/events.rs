@@ -29,12 +29,12 @@ type Identities = Arc<[Option<RunAs>]>;
 pub struct StreamEvent {
     /// Its `eventType`.
     pub kind: &'static str,
-    body: Body,
+    body: EventBody,
     identities: Identities,
 }
 
 #[derive(Debug, Clone)]
-enum Body {
+enum EventBody {
     Json(String),
     /// With its JSON, once a client has read it.
     State(StateEvent, Arc<StateChange>, OnceLock<Box<str>>),
@@ -44,7 +44,7 @@ impl StreamEvent {
     fn new(kind: &'static str, at: WallTime, fields: impl Serialize) -> Self {
         Self {
             kind,
-            body: Body::Json(bodies::encode(kind, at, fields)),
+            body: EventBody::Json(bodies::encode(kind, at, fields)),
             identities: Identities::default(),
         }
     }
@@ -53,8 +53,10 @@ impl StreamEvent {
     #[must_use]
     pub fn data(&self) -> &str {
         match &self.body {
-            Body::Json(json) => json,
-            Body::State(event, change, json) => json.get_or_init(|| change.encode(*event).into()),
+            EventBody::Json(json) => json,
+            EventBody::State(event, change, json) => {
+                json.get_or_init(|| change.encode(*event).into())
+            }
         }
     }
 
@@ -62,8 +64,8 @@ impl StreamEvent {
     #[must_use]
     pub fn bytes(&self) -> usize {
         match &self.body {
-            Body::Json(json) => json.len(),
-            Body::State(_, change, _) => change.bytes(),
+            EventBody::Json(json) => json.len(),
+            EventBody::State(_, change, _) => change.bytes(),
         }
     }
 

@@ -119,17 +119,6 @@ impl<'a> Reconciler<'_, 'a> {
         spared: &[&'a Instance],
     ) -> RolloutStep<'a> {
         let n_free_slots = free_slots(definition, self.service, &counted, scope);
-        // While an app only starts or grows, no instance goes, so their order does not matter.
-        let stays = |it: &&Instance| it.runs_config_of(definition) && !it.must_move(definition);
-        if let Some(n_missing) = (definition.app.instances as usize).checked_sub(counted.len())
-            && counted.iter().all(stays)
-        {
-            return RolloutStep {
-                kills: Vec::new(),
-                n_launches: n_missing.min(n_free_slots),
-                predecessor: None,
-            };
-        }
         let mut selector = KillSelector::new(self, definition, &counted);
         self.sort_best_first(definition, &mut counted);
         let candidates = KillCandidates::new(definition, counted);

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::bodies::{HealthStatusChange, InstanceHealthChange};
 use super::state_change::{StateChange, StateEvent};
-use super::{Body, EventCollector, StreamEvent};
+use super::{EventBody, EventCollector, StreamEvent};
 use crate::Instance;
 use crate::instance::instance_id_of_task;
 
@@ -112,7 +112,7 @@ impl EventCollector<'_> {
         let identities = self.identities_of_app(instance.app());
         self.all.extend(events.iter().map(|event| StreamEvent {
             kind: event.kind(),
-            body: Body::State(*event, Arc::clone(&change), OnceLock::new()),
+            body: EventBody::State(*event, Arc::clone(&change), OnceLock::new()),
             identities: Arc::clone(&identities),
         }));
     }

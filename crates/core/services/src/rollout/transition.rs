@@ -52,14 +52,9 @@ pub(crate) fn next(
         service,
         now,
     };
-    let is_seen_serving = match &event {
-        // The count saves a walk over the instances while none of them serves.
-        Event::Observed { is_attached }
-            if before.has_candidate() && service.counts().up_to_date > 0 =>
-        {
-            step.seen_serving(is_attached).next().is_some()
-        }
-        _ => false,
+    let observed = match &event {
+        Event::Observed { is_attached } => Some(*is_attached),
+        _ => None,
     };
     let mut candidate = before.candidate.clone();
     match (event, &mut candidate) {
@@ -78,7 +73,13 @@ pub(crate) fn next(
         return before.clone();
     };
     if !candidate.has_gates() {
-        if is_seen_serving && service.has_wanted_instances(catalog) {
+        // The counts come first, and save a walk over the instances until all of them serve.
+        let is_complete = |is_attached| {
+            service.counts().up_to_date > 0
+                && service.has_wanted_instances(catalog)
+                && step.seen_serving(is_attached).next().is_some()
+        };
+        if observed.is_some_and(is_complete) {
             return steady(newest.release());
         }
         candidate.fallback = candidate.fallback.filter(|it| step.needs(it, &newest.app));
