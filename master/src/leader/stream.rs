@@ -292,14 +292,14 @@ impl FrameworkStream {
     }
 
     fn send_update_locked(&self, inner: &mut Inner, state: &State, task: &TaskKey) {
-        if self.is_builtin {
-            return self.count_event(Type::Update);
-        }
         let Some(framework) = state.framework(&self.framework) else {
             return;
         };
         let Some(task) = state.task(task) else { return };
         let Some(update) = &task.unacked else { return };
+        if self.is_builtin {
+            return self.count_event(Type::Update);
+        }
         let status = query::status::from_agent_update(task, update, &framework.spec.capabilities);
         self.send_locked(inner, &Event::update(status));
     }

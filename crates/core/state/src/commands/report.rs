@@ -153,9 +153,6 @@ pub(crate) fn apply_task_report(
             latest = head.state;
         }
         store_unacked_update(state, &task, report, head);
-        effects.push(Effect::SendUpdate {
-            task: report.task.clone(),
-        });
         if needs_no_acknowledgement(state, &task, head) {
             let acknowledgement = AcknowledgeUpdate {
                 task: task.key.clone(),
@@ -163,6 +160,10 @@ pub(crate) fn apply_task_report(
                 uuid: head.uuid,
             };
             effects.extend(task::acknowledge(state, &acknowledgement).effects);
+        } else {
+            effects.push(Effect::SendUpdate {
+                task: report.task.clone(),
+            });
         }
     }
     match latest {

@@ -60,7 +60,7 @@ fn only_an_update_of_a_living_instance_is_acknowledged_when_it_is_applied() {
         let observed = [
             task.unacked.is_none(),
             matches!(given.outbox(&agent)[..], [AgentCommand::Acknowledge { .. }]),
-            effects.contains(&Effect::SyncAgent { agent }),
+            effects == [Effect::SyncAgent { agent }],
         ];
         assert_eq!(observed, [is_acknowledged; 3], "{case}");
     }
