@@ -141,10 +141,11 @@ impl Attachments {
         last_contact.probe(agent, is_attached, began_ms, now_ms)
     }
 
-    /// Whether the agent was attached to this leader and is not any more.
-    pub(crate) fn has_detached(&self, agent: &AgentId) -> bool {
+    /// As [`Self::last_contact_ms`], with whether the agent has detached since.
+    pub(crate) fn last_contact(&self, agent: &AgentId) -> Option<(u64, bool)> {
         let inner = self.lock();
-        inner.last_contact.last_ms(agent).is_some() && !inner.attached.contains_key(agent)
+        let last_ms = inner.last_contact.last_ms(agent)?;
+        Some((last_ms, !inner.attached.contains_key(agent)))
     }
 
     /// Whether the agent is attached.

@@ -340,6 +340,39 @@ mod tests {
         assert!(n_looks.get() < 1_500, "{n_looks:?}");
     }
 
+    #[test]
+    fn agents_that_a_new_leader_expects_are_looked_at_once_unless_leadership_is_unsteady() {
+        for (n_short_terms, n_looks_expected) in [(0, 100), (3, 2_000)] {
+            let mut cluster = Cluster::new();
+            for number in 1..=100_u128 {
+                cluster.agent_at(number, &format!("10.0.1.{number}:5051"), "cpus:1");
+            }
+            for _ in 0..n_short_terms {
+                run_term(&mut cluster, 0, |_, _| Presence::default());
+            }
+            let mut schedule = LivenessSchedule::new(TIMEOUT);
+            let n_looks = Cell::new(0);
+            for second in 1..=30_u64 {
+                let now_ms = second * 1000;
+                let presence = |_: &AgentId| silence(None, 0, now_ms, |_| 0);
+                let round = LivenessRound {
+                    state: &cluster.state,
+                    now: ClusterTime(now_ms),
+                    now_ms,
+                    departures: BTreeSet::new(),
+                };
+                let expected = judge(&cluster.state, round.now, TIMEOUT, presence);
+                assert!(second < 25 || !expected.is_empty());
+                let commands = schedule.judge(round, |agent| {
+                    n_looks.set(n_looks.get() + usize::from(second <= 20));
+                    presence(agent)
+                });
+                assert_eq!(commands, expected, "{n_short_terms} terms, {second} s");
+            }
+            assert_eq!(n_looks.get(), n_looks_expected);
+        }
+    }
+
     /// One more term of an idle cluster, with the rounds of [`detect_silent_agents`].
     fn run_term(cluster: &mut Cluster, term_ms: u64, presence: impl Fn(&AgentId, u64) -> Presence) {
         let last = cluster.state.term().expect("it has begun").clone();

@@ -96,10 +96,10 @@ impl Leader {
     }
 
     pub(crate) fn presence(&self, agent: &AgentId, now_ms: u64) -> Presence {
-        let last_contact_ms = self.attachments.last_contact_ms(agent);
+        let (last_contact_ms, has_detached) = self.attachments.last_contact(agent).unzip();
         let missed = |since_ms| self.not_listening_ms(since_ms, now_ms);
         Presence {
-            left: self.attachments.has_detached(agent),
+            left: has_detached == Some(true),
             ..silence(last_contact_ms, self.began_ms, now_ms, missed)
         }
     }

@@ -309,8 +309,8 @@ impl<'a> SessionDriver<'a> {
         let attachments = &self.leader.attachments;
         // The absence is measured first, because `attach` replaces the record of the previous attachment.
         let last_contact_ms = attachments
-            .last_contact_ms(&agent)
-            .filter(|_| attachments.has_detached(&agent));
+            .last_contact(&agent)
+            .and_then(|(last_ms, has_detached)| has_detached.then_some(last_ms));
         // After a longer absence the agent was unreachable, and its return is logged as a different event.
         let timeout_ms = self.leader.config.agent_timeout.as_millis();
         let was_briefly_absent =

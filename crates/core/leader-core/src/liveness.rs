@@ -85,8 +85,8 @@ pub fn judge(
     judge_agents(state, now, timeout, agents.collect())
 }
 
-/// As [`judge`], for some registered agents. They must include all that have had no contact with
-/// this leader.
+/// As [`judge`], for some registered agents. While leadership is unsteady, they must include all that have had no
+/// contact with this leader.
 pub(crate) fn judge_agents(
     state: &State,
     now: ClusterTime,
@@ -237,7 +237,7 @@ impl Thresholds {
 }
 
 /// Whether the last terms all ended before their leader had recorded that its agents were back.
-fn is_leadership_unsteady(state: &State) -> bool {
+pub(crate) fn is_leadership_unsteady(state: &State) -> bool {
     let term = state.term().map_or(0, |it| it.term.0);
     // A term is complete if all expected agents returned to its leader. The record of a leader change has `timed_out`
     // if the leader stopped waiting while some agents were still missing.

@@ -1,7 +1,8 @@
 //! The times at which the silence of each agent must be judged, so that a round does not visit every agent.
 //!
 //! An agent that is attached and not suspected is *settled*: nothing can be decided about it before its silence reaches
-//! the grace, unless its stream ends or its record changes. All others are judged in every round.
+//! the grace, unless its stream ends or its record changes. So is a fit one that a new leader still expects, unless
+//! leadership is unsteady. All others are judged in every round.
 //!
 //! To *judge* an agent is to decide whether to suspect it, clear it, or mark it unreachable. The *grace*, a third
 //! of the agent timeout, is the silence after which it is suspected.
@@ -15,7 +16,7 @@ use regency_state::model::Agent;
 use regency_state::{Command, State};
 use regency_types::{AgentId, ClusterTime};
 
-use crate::liveness::{Presence, grace, judge_agents};
+use crate::liveness::{Presence, grace, is_leadership_unsteady, judge_agents};
 
 /// The input of one round.
 #[derive(Debug)]
@@ -63,6 +64,10 @@ impl LivenessSchedule {
         presence: impl Fn(&AgentId) -> Presence,
     ) -> Vec<Command> {
         let state = round.state;
+        let is_unsteady = is_leadership_unsteady(state);
+        // The agents that are expected are no longer settled then.
+        self.last_state
+            .take_if(|last| is_unsteady && !is_leadership_unsteady(last));
         let mut due = round.departures;
         due.append(&mut self.unsettled);
         due.extend(self.take_changed(state));
@@ -73,7 +78,7 @@ impl LivenessSchedule {
         let agents = due.iter().filter_map(|id| state.agent(id));
         for agent in agents.filter(|it| it.is_registered()) {
             let presence = presence(&agent.id);
-            match self.settled_for(agent, presence) {
+            match self.settled_for(agent, presence, is_unsteady) {
                 Some(time) => self.schedule(&agent.id, round.now_ms + time.as_millis() as u64),
                 None => {
                     self.unsettled.insert(agent.id.clone());
@@ -84,12 +89,18 @@ impl LivenessSchedule {
         judge_agents(state, round.now, self.timeout, judged)
     }
 
-    /// The agents that have registered, returned or become suspected since the last round.
+    /// The agents that have registered, returned, or become suspected or unfit since the last round.
     fn take_changed(&mut self, state: &State) -> Vec<AgentId> {
         let Some(last_state) = self.last_state.replace(state.clone()) else {
             return state.agents().map(|it| it.id.clone()).collect();
         };
-        let status = |agent: &Arc<Agent>| (agent.is_registered(), agent.suspect_since);
+        let status = |agent: &Arc<Agent>| {
+            (
+                agent.is_registered(),
+                agent.suspect_since,
+                agent.spec.is_fit(),
+            )
+        };
         state
             .agents_since(&last_state)
             .filter(|change| change.before.map(status) != change.after.map(status))
@@ -108,13 +119,19 @@ impl LivenessSchedule {
     }
 
     /// The time for which an agent needs no judgement; `None` if it is not settled.
-    fn settled_for(&self, agent: &Agent, presence: Presence) -> Option<Duration> {
+    fn settled_for(
+        &self,
+        agent: &Agent,
+        presence: Presence,
+        is_unsteady: bool,
+    ) -> Option<Duration> {
         let is_attached = presence.has_had_contact && !presence.left;
+        let is_expected = !presence.has_had_contact && agent.spec.is_fit() && !is_unsteady;
         // `silent` leaves out the time in which the leader itself was not listening. A later measurement may count that
         // time as silence after all, so the deadline assumes that it does.
         let since_contact = presence.silent + presence.not_listening_for;
         let grace_left = grace(self.timeout).saturating_sub(since_contact);
-        if !is_attached || agent.suspect_since.is_some() || grace_left.is_zero() {
+        if !(is_attached || is_expected) || agent.suspect_since.is_some() || grace_left.is_zero() {
             return None;
         }
         Some(grace_left)
