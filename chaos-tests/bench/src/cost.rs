@@ -246,15 +246,22 @@ async fn reattach(program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
     let n_agents = 40_000 / shrink;
     let testbed = Testbed::start(program, n_agents).await?;
     sleep(PING_INTERVAL_MAX / shrink).await;
-    let (took, n_attempts) = testbed.fail_over().await?;
-    Ok(vec![
+    let failover = testbed.fail_over().await?;
+    let totals = [
+        ("  attempts of each", failover.n_attempts as f64),
         (
-            format!("seconds until {n_agents} agents are back"),
-            took.as_secs_f64(),
+            "  masters' CPU µs for each",
+            failover.cpu_of_masters.as_secs_f64() * 1e6,
         ),
         (
-            "  attempts of each".to_owned(),
-            n_attempts as f64 / f64::from(n_agents),
+            "  CPU µs of each",
+            failover.cpu_of_agents.as_secs_f64() * 1e6,
         ),
-    ])
+    ];
+    let seconds = (
+        format!("seconds until {n_agents} agents are back"),
+        failover.took.as_secs_f64(),
+    );
+    let shares = totals.map(|(name, total)| (name.to_owned(), total / f64::from(n_agents)));
+    Ok([seconds].into_iter().chain(shares).collect())
 }

@@ -30,6 +30,14 @@ pub(crate) struct Testbed {
     term: u64,
 }
 
+/// The cost of the return of all agents to a new leader.
+pub(crate) struct Failover {
+    pub(crate) took: Duration,
+    pub(crate) n_attempts: u64,
+    pub(crate) cpu_of_masters: Duration,
+    pub(crate) cpu_of_agents: Duration,
+}
+
 impl Testbed {
     pub(crate) async fn start(program: &Path, n_agents: u32) -> anyhow::Result<Self> {
         Self::start_with_cpus(program, n_agents, AGENT_CPUS).await
@@ -93,23 +101,36 @@ impl Testbed {
             .await
     }
 
-    /// Kills the leader, and returns the time until all agents are attached to the next one, and their attempts.
-    pub(crate) async fn fail_over(mut self) -> anyhow::Result<(Duration, u64)> {
-        let n_earlier_attempts = self.fleet.counts.attempts.load(Relaxed);
+    /// Kills the leader, and waits until all agents are attached to the next one.
+    pub(crate) async fn fail_over(mut self) -> anyhow::Result<Failover> {
         let (leader, _) = self.cluster.whole().await?;
+        let survivors = self.cluster.masters.iter().filter(|it| it.id != leader);
+        let survivors: Vec<i32> = survivors
+            .map(|it| self.cluster.pid(it.id))
+            .collect::<Result<_, _>>()?;
+        let cpu_of_masters = || -> anyhow::Result<Duration> {
+            survivors.iter().map(|pid| cpu_of(&pid.to_string())).sum()
+        };
+        let n_earlier_attempts = self.fleet.counts.attempts.load(Relaxed);
         let n_agents = self.fleet.counts.attached.load(Relaxed);
         let n_detached = self.fleet.counts.detached.load(Relaxed);
+        let own_pid = std::process::id().to_string();
+        let (masters_before, agents_before) = (cpu_of_masters()?, cpu_of(&own_pid)?);
         let began = Instant::now();
         self.cluster.signal(leader, Signal::SIGKILL)?;
         self.wait_for("departures", n_detached + n_agents, |it| &it.detached)
             .await?;
         self.wait_for("returns", n_agents, |it| &it.attached)
             .await?;
-        let took = began.elapsed();
-        let n_attempts = self.fleet.counts.attempts.load(Relaxed) - n_earlier_attempts;
+        let failover = Failover {
+            took: began.elapsed(),
+            n_attempts: self.fleet.counts.attempts.load(Relaxed) - n_earlier_attempts,
+            cpu_of_masters: cpu_of_masters()? - masters_before,
+            cpu_of_agents: cpu_of(&own_pid)? - agents_before,
+        };
         drop(self.fleet);
         self.cluster.stop().await?;
-        Ok((took, n_attempts))
+        Ok(failover)
     }
 
     async fn wait_for(
