@@ -193,6 +193,61 @@ async fn a_mistake_in_any_file_is_located_and_nothing_is_stored() {
 }
 
 #[tokio::test]
+async fn one_folder_with_variables_gives_two_stages() {
+    let project = Project::start().await;
+    let folder = project.folder.as_str();
+    project.write(
+        "application.yaml",
+        "\u{feff}variables:\r\n  stage: prod\r\n  count: 0\r\n  tag: null\r\n",
+    );
+    project.write("test.yaml", "\u{feff}stage: test\r\ntag: 0012\r\n");
+    project.write("1.10.yaml", "kept: ${var.unknown}");
+    project.write(
+        "web.yaml",
+        "id: ${var.stage}/web\ninstances: ${var.count}\ncmd: echo ${var.tag}\n\
+         files: [{path: conf, from: '${var.conf}'}]\n---\n\
+         {id: '${var.stage}.report', run: {cmd: '${var.tag}'}}",
+    );
+    let values = format!("--var-file={folder}/test.yaml");
+    for (args, words) in [
+        (vec![folder], "application.yaml:4: variable 'tag' needs"),
+        (vec![folder, &values], "web.yaml:4: unknown variable 'conf'"),
+        (
+            vec![folder, &values, "--var=count="],
+            "web.yaml:2: 'instances' needs a number",
+        ),
+        (
+            vec![folder, &values, "--var=stgae=a"],
+            "did you mean stage?",
+        ),
+    ] {
+        let error = project.run("apply", &args).await.unwrap_err();
+        assert!(error.contains(words), "{error}");
+    }
+    assert_eq!(project.run("export", &[]).await.unwrap(), "[]\n");
+
+    project.write(
+        "application.yaml",
+        "variables: {stage: prod, count: 0, tag: null, conf: 1.10.yaml}",
+    );
+    project.run("apply", &[folder, &values]).await.unwrap();
+    let production = [folder, &values, "--var=stage=prod", "--var=tag=1.10"];
+    project.run("apply", &production).await.unwrap();
+    for (stage, tag) in [("test", "0012"), ("prod", "1.10")] {
+        let export = project.run("export", &[stage, "--json"]).await.unwrap();
+        for expected in [
+            format!("\"echo {tag}\""),
+            format!("\"{tag}\""),
+            "kept: ${var.unknown}".to_owned(),
+        ] {
+            assert!(export.contains(&expected), "{export}");
+        }
+    }
+    let plan = project.run("plan", &production).await.unwrap();
+    assert_eq!(plan, "no changes\n");
+}
+
+#[tokio::test]
 async fn expansion_reaches_arguments_variables_paths_members_and_jobs() {
     let project = Project::start().await;
     let folder = project.folder.as_str();

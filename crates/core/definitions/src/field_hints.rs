@@ -57,7 +57,7 @@ fn suggestions_for(has_field: impl Fn(&str) -> bool) -> &'static [(&'static str,
 }
 
 /// Whether `key` is at most one edit away from `name`, ignoring case and separators. Short keys never match.
-fn is_misspelling(key: &str, name: &str) -> bool {
+pub(crate) fn is_misspelling(key: &str, name: &str) -> bool {
     let normalize = |text: &str| text.to_lowercase().replace(['_', '-'], "");
     key.len() > 3 && strsim::osa_distance(&normalize(key), &normalize(name)) <= 1
 }

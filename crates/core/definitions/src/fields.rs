@@ -62,6 +62,13 @@ fn convert_object(
                 is_unknown_field: false,
             }),
             Some(field) => {
+                if let Some(doubt) = doubt_about(path, key, value, field) {
+                    warnings.push(FieldWarning {
+                        line: *line,
+                        text: format!("'{path}{key}' {doubt}"),
+                        is_unknown_field: false,
+                    });
+                }
                 json.insert(
                     key.clone(),
                     convert(value, field, &format!("{path}{key}."), warnings),
@@ -85,6 +92,29 @@ fn convert_object(
         warnings.extend(ineffective_fields(members, &json));
     }
     json
+}
+
+/// What is wrong with a value that the API accepts, but that is probably the trace of a variable which a pipeline did
+/// not fill in.
+fn doubt_about(path: &str, key: &str, value: &Node, field_type: &FieldType) -> Option<String> {
+    match (key, value, field_type) {
+        ("instances" | "count", Node::Scalar(Value::Null, _), FieldType::Number) => {
+            Some("is empty; write a number, or leave the field out".to_owned())
+        }
+        ("image", Node::Scalar(Value::String(image), _), FieldType::Text)
+            if path.ends_with("docker.") && !could_name_image(image) =>
+        {
+            Some(format!("is '{image}', and no image can have that name"))
+        }
+        _ => None,
+    }
+}
+
+/// A rough test by the grammar of references, in `reference.go` of `github.com/distribution/reference`.
+fn could_name_image(image: &str) -> bool {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "._-+/:@[]".contains(it);
+    let is_whole = |part: &str| !part.is_empty() && !part.starts_with(':') && !part.ends_with(':');
+    image.chars().all(is_allowed) && image.split(['/', '@']).all(is_whole)
 }
 
 /// Whether the field at a JSON pointer is a list that is not empty.
@@ -141,4 +171,35 @@ fn ineffective_fields(members: &[Member], app: &Value) -> Vec<FieldWarning> {
         warn("ipAddress", "ipAddress.groups have no effect");
     }
     warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::syntax::parse;
+
+    fn warnings(app: &str) -> Vec<String> {
+        let mut warnings = Vec::new();
+        convert(&parse(app).unwrap()[0], &APP, "", &mut warnings);
+        warnings.into_iter().map(|it| it.text).collect()
+    }
+
+    #[test]
+    fn traces_of_unset_variables_are_warned_of() {
+        let n_warnings = |image: &str| {
+            let app =
+                format!("container: {{docker: {{image: '{image}'}}}}\nlabels: {{image: a b}}");
+            warnings(&app).len()
+        };
+        for image in ["web:", "web:${TAG}", "/web:1", "shop/:1", "web@", "{{web}}"] {
+            assert_eq!(n_warnings(image), 1, "{image}");
+        }
+        for image in ["web", "a.example:5000/b_c/d:1.0-E@sha256:0f", "[::1]:80/a"] {
+            assert_eq!(n_warnings(image), 0, "{image}");
+        }
+        assert_eq!(
+            warnings("instances:\nid: a"),
+            ["'instances' is empty; write a number, or leave the field out"]
+        );
+    }
 }

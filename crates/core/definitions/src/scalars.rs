@@ -42,6 +42,20 @@ pub(crate) fn coerce_scalar(
     number.map_or_else(|| value.clone(), Value::from)
 }
 
+/// Whether `text` can be the value of the field `key`, if that field is an amount.
+pub(crate) fn is_valid_amount(text: &str, field_type: &FieldType, key: &str) -> bool {
+    let value = Value::from(text);
+    match field_type {
+        // The word of `resourceLimits`.
+        FieldType::Cpus | FieldType::Mebibytes if text == "unlimited" => true,
+        FieldType::Number | FieldType::Cpus | FieldType::Mebibytes => {
+            duration_as_seconds(&value, field_type, &format!("{key}.")).is_some()
+                || coerce_scalar(&value, None, field_type).is_number()
+        }
+        _ => true,
+    }
+}
+
 /// A size in MiB, from a plain number or one with a unit: `2g`, `2GB` and `2GiB` are all 2048.
 fn parse_mebibytes(text: &str) -> Option<f64> {
     if let Some(plain) = parse_amount(text, &[]) {

@@ -7,9 +7,12 @@ use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
+use regency_definitions::fields::FieldWarning;
+use regency_definitions::variables::{Variables, first_reference, is_declaration};
 use regency_telemetry::printable;
 
+use super::variables::{self, MistakeReport, VariableFlags};
 use crate::commands::definitions::{self, Document, UnknownFieldPolicy};
 use crate::commands::job::{JobDefinitions, JobRequest};
 use crate::commands::service::{DeploymentRequest, ServiceDefinitions};
@@ -25,6 +28,8 @@ pub(super) struct FileFlags {
     /// Leave out unknown fields with a warning, instead of refusing the files.
     #[arg(long)]
     ignore_unknown_fields: bool,
+    #[command(flatten)]
+    variables: VariableFlags,
 }
 
 /// The requests that create or replace the apps and jobs of some files.
@@ -71,7 +76,8 @@ impl FileFlags {
         })
     }
 
-    /// Parses each file once, however often it is named. Files of a folder that a `from` field names are left out.
+    /// Parses each file once, however often it is named. Files of a folder that `from` or `--var-file` names are
+    /// left out.
     fn definition_files(&self) -> anyhow::Result<Vec<(PathBuf, Vec<Document>)>> {
         let mut files = Vec::new();
         let mut folders = Vec::new();
@@ -84,52 +90,140 @@ impl FileFlags {
                 files.push(path.clone());
             }
         }
-        let parsed = ParsedFiles::parse_each_once(files);
-        for folder in folders {
-            folder.report_unread(&parsed.config_files)?;
+        let mut parsed = ParsedFiles::parse_each_once(files, &self.paths);
+        let value_files = self.variables.value_files.iter();
+        parsed
+            .data_files
+            .extend(value_files.map(|it| canonical(it)));
+        let declaration = parsed.take_declaration()?;
+        if let Some(declaration) = &declaration {
+            parsed.replace_variables(&self.variables.values_for(declaration)?)?;
         }
-        parsed.into_definitions(&self.paths)
+        for folder in folders {
+            folder.report_unread(&parsed.data_files)?;
+        }
+        let definitions = parsed.into_definitions()?;
+        if declaration.is_none() {
+            self.variables.refuse_if_given()?;
+            warn_of_references(&definitions)?;
+        } else {
+            ensure!(
+                !definitions.is_empty(),
+                "the files declare variables, but define no app or job"
+            );
+        }
+        Ok(definitions)
     }
 }
 
-#[derive(Default)]
-struct ParsedFiles {
-    /// A config file in a folder may look like a definition, so errors wait until all config files are known.
-    results: Vec<(PathBuf, anyhow::Result<Vec<Document>>)>,
-    config_files: BTreeSet<PathBuf>,
+/// For files without a declaration, such as one file of a folder.
+fn warn_of_references(files: &[(PathBuf, Vec<Document>)]) -> anyhow::Result<()> {
+    for (file, documents) in files {
+        if let Some(line) = documents.iter().find_map(|it| first_reference(&it.node, 0)) {
+            let warning = FieldWarning {
+                line,
+                text: "${var.NAME} stays text, since none of the files declares 'variables'"
+                    .to_owned(),
+                is_unknown_field: false,
+            };
+            definitions::report_warnings(file, &[warning], UnknownFieldPolicy::Warn)?;
+        }
+    }
+    Ok(())
 }
 
-impl ParsedFiles {
-    fn parse_each_once(files: Vec<PathBuf>) -> Self {
-        let mut parsed = Self::default();
+struct ParsedFiles<'a> {
+    /// A config file in a folder may look like a definition, so errors wait until all config files are known.
+    results: Vec<(PathBuf, anyhow::Result<Vec<Document>>)>,
+    /// The canonical paths of config files, and of files with the values of variables.
+    data_files: BTreeSet<PathBuf>,
+    named_by_user: &'a [PathBuf],
+}
+
+impl<'a> ParsedFiles<'a> {
+    fn parse_each_once(files: Vec<PathBuf>, named_by_user: &'a [PathBuf]) -> Self {
         let mut canonical_paths = BTreeSet::new();
-        for file in files {
-            let is_first_mention = canonical_paths.insert(canonical(&file));
-            if !is_first_mention {
-                continue;
-            }
-            let documents = definitions::parse(&file);
-            if let Ok(documents) = &documents {
-                parsed
-                    .config_files
-                    .extend(config_files_named_in(&file, documents));
-            }
-            parsed.results.push((file, documents));
-        }
+        let results = files
+            .into_iter()
+            .filter(|file| canonical_paths.insert(canonical(file)))
+            .map(|file| {
+                let documents = definitions::parse(&file);
+                (file, documents)
+            });
+        let mut parsed = Self {
+            results: results.collect(),
+            data_files: BTreeSet::new(),
+            named_by_user,
+        };
+        parsed.note_config_files();
         parsed
     }
 
-    fn into_definitions(
-        self,
-        named_by_user: &[PathBuf],
-    ) -> anyhow::Result<Vec<(PathBuf, Vec<Document>)>> {
-        let mut definitions = Vec::new();
-        for (file, documents) in self.results {
-            if named_by_user.contains(&file) || !self.config_files.contains(&canonical(&file)) {
-                definitions.push((file, documents?));
+    fn note_config_files(&mut self) {
+        for (file, documents) in &self.results {
+            if let Ok(documents) = documents {
+                self.data_files
+                    .extend(config_files_named_in(file, documents));
             }
         }
-        Ok(definitions)
+    }
+
+    fn has_definitions(&self, file: &PathBuf) -> bool {
+        self.named_by_user.contains(file) || !self.data_files.contains(&canonical(file))
+    }
+
+    fn drop_data_files(&mut self) {
+        let mut results = std::mem::take(&mut self.results);
+        results.retain(|(file, _)| self.has_definitions(file));
+        self.results = results;
+    }
+
+    /// Removes the document that declares variables, and its file if that has nothing else.
+    fn take_declaration(&mut self) -> anyhow::Result<Option<Document>> {
+        self.drop_data_files();
+        let mut declarations = Vec::new();
+        self.results.retain_mut(|(_, documents)| match documents {
+            Ok(documents) if !documents.is_empty() => {
+                declarations.extend(documents.extract_if(.., |it| is_declaration(&it.node)));
+                !documents.is_empty()
+            }
+            _ => true,
+        });
+        if let [first, second, ..] = &declarations[..] {
+            bail!(
+                "{}: variables are already declared at {}; declare all in one place",
+                second.location(["variables"]),
+                first.location(["variables"])
+            );
+        }
+        Ok(declarations.pop())
+    }
+
+    fn replace_variables(&mut self, values: &Variables) -> anyhow::Result<()> {
+        let mut mistakes = Vec::new();
+        for (file, documents) in &mut self.results {
+            for document in documents.iter_mut().flatten() {
+                let found = variables::replace_in(&mut document.node, values);
+                mistakes.push((file.clone(), found));
+            }
+        }
+        // A `from` may have had a variable.
+        self.note_config_files();
+        let mut report = MistakeReport::default();
+        for (file, found) in mistakes {
+            if !found.is_empty() && self.has_definitions(&file) {
+                report.add(&file, found);
+            }
+        }
+        report.refuse_if_any()
+    }
+
+    fn into_definitions(mut self) -> anyhow::Result<Vec<(PathBuf, Vec<Document>)>> {
+        self.drop_data_files();
+        let results = self.results.into_iter();
+        results
+            .map(|(file, documents)| Ok((file, documents?)))
+            .collect()
     }
 }
 
@@ -189,12 +283,12 @@ impl<'a> Folder<'a> {
         })
     }
 
-    /// Prints the names of the entries that are neither definitions nor config files, and contain no config file.
-    fn report_unread(self, config_files: &BTreeSet<PathBuf>) -> io::Result<()> {
+    /// Prints the names of the entries that are neither definitions nor among `data_files`, and contain none of those.
+    fn report_unread(self, data_files: &BTreeSet<PathBuf>) -> io::Result<()> {
         let mut names = Vec::from_iter(self.other_names);
         names.retain(|name| {
             let entry = canonical(&self.path.join(name));
-            !config_files.iter().any(|file| file.starts_with(&entry))
+            !data_files.iter().any(|file| file.starts_with(&entry))
         });
         if names.is_empty() {
             return Ok(());

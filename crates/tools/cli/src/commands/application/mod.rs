@@ -6,6 +6,7 @@
 
 mod files;
 mod sequence;
+mod variables;
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
