@@ -115,7 +115,8 @@ impl Testbed {
         let n_agents = self.fleet.counts.attached.load(Relaxed);
         let n_detached = self.fleet.counts.detached.load(Relaxed);
         let own_pid = std::process::id().to_string();
-        let (masters_before, agents_before) = (cpu_of_masters()?, cpu_of(&own_pid)?);
+        let masters_before = cpu_of_masters()?;
+        let agents_before = cpu_of(&own_pid)?;
         let began = Instant::now();
         self.cluster.signal(leader, Signal::SIGKILL)?;
         self.wait_for("departures", n_detached + n_agents, |it| &it.detached)
