@@ -18,7 +18,7 @@ const INSERTED_BYTES_MAX: usize = 16 << 20;
 
 /// Something wrong with a variable or its use.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Mistake {
+pub struct VariableMistake {
     /// The line in its file; 0 if it is not known.
     pub line: u64,
     /// The message, which names the variable.
@@ -57,7 +57,7 @@ pub fn first_reference(node: &Node, line: u64) -> Option<u64> {
 
 impl Variables {
     /// Reads a declaration.
-    pub fn declare(declaration: &Node, mistakes: &mut Vec<Mistake>) -> Self {
+    pub fn declare(declaration: &Node, mistakes: &mut Vec<VariableMistake>) -> Self {
         let mut variables = Self::default();
         for Member { key, line, value } in members_of(declaration, 1, mistakes) {
             if key == "variables" {
@@ -102,7 +102,7 @@ impl Variables {
     }
 
     /// Sets the variables of a document `{NAME: VALUE, ...}`.
-    pub fn set_all(&mut self, document: &Node, mistakes: &mut Vec<Mistake>) {
+    pub fn set_all(&mut self, document: &Node, mistakes: &mut Vec<VariableMistake>) {
         for Member { key, line, value } in members_of(document, 1, mistakes) {
             let result = text_of(key, value).and_then(|text| match text {
                 Some(text) => self.set(key, text),
@@ -117,11 +117,11 @@ impl Variables {
     /// The required variables without a value. An empty one counts as none, since that is what a shell makes of a
     /// variable that a pipeline did not set.
     #[must_use]
-    pub fn missing(&self) -> Vec<Mistake> {
+    pub fn missing(&self) -> Vec<VariableMistake> {
         let variables = self.0.iter();
         variables
             .filter(|(_, it)| it.is_required && it.value.is_empty())
-            .map(|(name, it)| Mistake {
+            .map(|(name, it)| VariableMistake {
                 line: it.line,
                 text: format!(
                     "variable '{name}' needs a value that is not empty; add --var {name}=VALUE"
@@ -131,14 +131,18 @@ impl Variables {
     }
 
     /// Replaces the references in a definition of `field_type`. A value with a mistake stays as it is.
-    pub fn replace_in(&self, definition: &mut Node, field_type: &FieldType) -> Vec<Mistake> {
-        let mut replacement = Replacement {
+    pub fn replace_in(
+        &self,
+        definition: &mut Node,
+        field_type: &FieldType,
+    ) -> Vec<VariableMistake> {
+        let mut replacer = ReferenceReplacer {
             variables: self,
             bytes_left: INSERTED_BYTES_MAX,
             mistakes: Vec::new(),
         };
-        replacement.visit(definition, field_type, "", 0);
-        replacement.mistakes
+        replacer.visit(definition, field_type, "", 0);
+        replacer.mistakes
     }
 
     fn undeclared(&self, name: &str) -> String {
@@ -152,20 +156,20 @@ impl Variables {
 }
 
 /// A walk through one definition.
-struct Replacement<'a> {
+struct ReferenceReplacer<'a> {
     variables: &'a Variables,
     bytes_left: usize,
-    mistakes: Vec<Mistake>,
+    mistakes: Vec<VariableMistake>,
 }
 
-impl Replacement<'_> {
+impl ReferenceReplacer<'_> {
     /// `key` and `line` are those of the innermost field that holds the node.
     fn visit(&mut self, node: &mut Node, field_type: &FieldType, key: &str, line: u64) {
         match node {
             Node::Scalar(Value::String(text), _) if text.contains(OPENING) => {
                 match self.scalar(text, field_type, key) {
                     Ok(replaced) => *node = replaced,
-                    Err(text) => self.mistakes.push(Mistake { line, text }),
+                    Err(text) => self.mistakes.push(VariableMistake { line, text }),
                 }
             }
             Node::Scalar(..) => {}
@@ -228,7 +232,7 @@ impl Replacement<'_> {
     }
 }
 
-fn members_of<'a>(node: &'a Node, line: u64, mistakes: &mut Vec<Mistake>) -> &'a [Member] {
+fn members_of<'a>(node: &'a Node, line: u64, mistakes: &mut Vec<VariableMistake>) -> &'a [Member] {
     if let Node::Object(members) = node {
         return members;
     }
@@ -251,8 +255,8 @@ fn text_of(name: &str, node: &Node) -> Result<Option<String>, String> {
     }
 }
 
-fn record(mistakes: &mut Vec<Mistake>, line: u64, result: Result<(), String>) {
-    mistakes.extend(result.err().map(|text| Mistake { line, text }));
+fn record(mistakes: &mut Vec<VariableMistake>, line: u64, result: Result<(), String>) {
+    mistakes.extend(result.err().map(|text| VariableMistake { line, text }));
 }
 
 #[cfg(test)]
@@ -268,8 +272,8 @@ mod tests {
         parse(text).unwrap().remove(0)
     }
 
-    fn lines(mistakes: &[Mistake]) -> Vec<String> {
-        let line = |it: &Mistake| format!("{}: {}", it.line, it.text);
+    fn lines(mistakes: &[VariableMistake]) -> Vec<String> {
+        let line = |it: &VariableMistake| format!("{}: {}", it.line, it.text);
         mistakes.iter().map(line).collect()
     }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
 use regency_definitions::syntax::Node;
-use regency_definitions::variables::{Mistake, Variables};
+use regency_definitions::variables::{VariableMistake, Variables};
 use regency_jobs::spec::schema::JOB;
 use regency_services::app::schema::{APP, GROUP};
 use regency_workload::schema::FieldType;
@@ -68,7 +68,7 @@ impl VariableFlags {
 }
 
 /// Replaces the references in a document, which has one definition or a list of them.
-pub(super) fn replace_in(document: &mut Node, variables: &Variables) -> Vec<Mistake> {
+pub(super) fn replace_in(document: &mut Node, variables: &Variables) -> Vec<VariableMistake> {
     let has_any_key = |keys: [&str; 2]| keys.iter().any(|key| document.get(key).is_some());
     let field_type: &FieldType = if has_any_key(["run", "schedules"]) {
         &JOB
@@ -91,7 +91,7 @@ pub(super) fn replace_in(document: &mut Node, variables: &Variables) -> Vec<Mist
 pub(super) struct MistakeReport(Vec<String>);
 
 impl MistakeReport {
-    pub(super) fn add(&mut self, file: &Path, mistakes: Vec<Mistake>) {
+    pub(super) fn add(&mut self, file: &Path, mistakes: Vec<VariableMistake>) {
         let file = file.display();
         self.0.extend(mistakes.into_iter().map(|it| match it.line {
             0 => format!("{file}: {}", it.text),
