@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import re
 import signal
@@ -36,6 +37,10 @@ NICE = {Kind.BUILD: 8, Kind.DOWNLOAD: 8, Kind.COMPUTE: 19}
 # Each step is a session. With autogroups the kernel shares processors between sessions first, by the nice value in
 # /proc/self/autogroup, and a process's own counts only within its session: sched(7).
 RENICE = "[ ! -w /proc/self/autogroup ] || echo {0} >/proc/self/autogroup || true; renice -n {0} $$ >/dev/null\n"
+# Only root may raise a session.
+RAISE_SESSION = "{{ echo {0} >/proc/self/autogroup; }} 2>/dev/null || true\n"
+# The ratio between the shares of two neighbouring nice values: sched(7).
+SHARE_PER_NICE = 1.25
 
 
 @dataclass(frozen=True)
@@ -46,6 +51,15 @@ class Attempt:
     stopped: bool
     cpu_s: float
     output: str
+
+
+def _priority_command(step: Step) -> str:
+    """Sets a step's share of the processors. One with deadlines gets a share for each cluster that it holds."""
+    if step.kind in NICE:
+        # A gate that was itself started at a low priority keeps it; only root could raise it.
+        return RENICE.format(max(NICE[step.kind], os.nice(0)))
+    n_clusters = step.resources.get("clusters", 1)
+    return RAISE_SESSION.format(-round(math.log(n_clusters, SHARE_PER_NICE))) if n_clusters > 1 else ""
 
 
 class Executor:
@@ -102,8 +116,7 @@ class Executor:
 
     def _attempt(self, step: Step) -> Attempt:
         command = step.command
-        # A gate that was itself started at a low priority keeps it; only root could raise it.
-        script = RENICE.format(max(NICE[step.kind], os.nice(0))) + command if step.kind in NICE else command
+        script = _priority_command(step) + command
         limit_s = HANG_FACTOR * step.budget_s + HANG_MARGIN_S
         with self.log(step).open("a+b", buffering=0) as log:
             log.write(f"$ {command}\n".encode())

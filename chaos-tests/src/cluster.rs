@@ -24,7 +24,9 @@ use regency_testkit::wait::{PATIENCE, eventually_blocking, until, until_true};
 
 /// The machine, in shares that tests take for their clusters.
 static SHARES: Semaphore = Semaphore::const_new(N_SHARES as usize);
-const N_SHARES: u32 = 6;
+/// An idle cluster of a debug build takes a sixth of a processor, and beside other steps of CI the tests get about one.
+/// If idle clusters use that up, a command of 0.2 s takes a minute.
+const N_SHARES: u32 = 4;
 
 thread_local! {
     /// The turn of the test on this thread, while it has a cluster.
@@ -117,7 +119,7 @@ impl Cluster {
         Self::start_local(&[&MEMBERS_ONLY[..], flags].concat()).await
     }
 
-    /// Like [`Self::start`], but beside two ordinary tests at most, and no other heavy one. For tests that send as
+    /// Like [`Self::start`], but beside one ordinary test at most, and no other heavy one. For tests that send as
     /// much traffic as their cluster takes, or whose subject is a short timeout.
     ///
     /// # Panics

@@ -55,6 +55,14 @@ class VerdictTest(unittest.TestCase):
         # The gate runs these tests at the lowest priority, from which no step can rise.
         self.assertEqual(levels[-1], 19)
 
+    @unittest.skipUnless(os.geteuid() == 0 and Path("/proc/self/autogroup").exists(), "needs root and autogroups")
+    def test_a_step_with_two_clusters_gets_twice_the_share_of_the_processors(self) -> None:
+        for n_clusters in (1, 2):
+            reader = step(self.script('cat /proc/self/autogroup >>"$DIR/groups"'))
+            self.executor.run(replace(reader, resources={"clusters": n_clusters}))
+        levels = [int(line.split()[-1]) for line in (self.dir / "groups").read_text().splitlines()]
+        self.assertEqual(levels, [0, -3])
+
     def test_a_setup_timeout_is_retried_with_the_same_seed_and_named(self) -> None:
         result = self.executor.run(step(self.fails_once(TIMEOUT)))
         self.assertEqual((result.status, self.attempts()), (Status.PASSED, ["7", "7"]))
