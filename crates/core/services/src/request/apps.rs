@@ -42,6 +42,7 @@ impl<'a> Draft<'a> {
         let bodies = body
             .as_array()
             .ok_or_else(|| Error::malformed("/", "expected a list of apps"))?;
+        self.check_room_for_new_apps(bodies.iter(), &PathId::root())?;
         let mut defined_ids = BTreeSet::new();
         for (n, body) in bodies.iter().enumerate() {
             member_id(body, &PathId::root(), &mut defined_ids)
@@ -49,6 +50,20 @@ impl<'a> Draft<'a> {
                 .map_err(|error| error.with_path_prefix(&format!("/({n})")))?;
         }
         Ok(())
+    }
+
+    /// Refuses too many new apps before any is read, which takes far longer than counting them. A bad id is left to
+    /// the reading, whose error names its place.
+    pub(super) fn check_room_for_new_apps<'b>(
+        &self,
+        bodies: impl Iterator<Item = &'b Value>,
+        group: &PathId,
+    ) -> Result<(), Error> {
+        let new_ids: BTreeSet<PathId> = bodies
+            .filter_map(|body| id_in(body, group).ok().flatten())
+            .filter(|id| self.catalog.definition(id).is_none() && !self.apps.contains_key(id))
+            .collect();
+        self.check_room_for_writes(new_ids.len())
     }
 
     /// Creates, updates or rolls back one app. Paths in `body` are relative to `group`.

@@ -142,6 +142,7 @@ impl Draft<'_> {
             .unwrap_or(before.is_some_and(|it| it.enforce_role));
         // The apps below need this setting before the group itself is written.
         self.enforce_role_by_group.insert(id.clone(), enforce_role);
+        self.check_room_for_new_apps(members("apps"), id)?;
         for (n, app) in members("apps").enumerate() {
             member_id(app, id, defined_ids)
                 .and_then(|member| self.put_app(&member, id, app, UpdateMode::Replace))

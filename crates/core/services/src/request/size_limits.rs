@@ -133,6 +133,11 @@ impl Draft<'_> {
 
     /// Checks that the number of writes fits in one entry.
     pub(super) fn check_write_count(&self) -> Result<(), Error> {
+        self.check_room_for_writes(0)
+    }
+
+    /// Checks that these writes fit in one entry beside those so far.
+    pub(super) fn check_room_for_writes(&self, n_coming: usize) -> Result<(), Error> {
         let max = self.limits().writes - RESERVED_WRITES;
         // The request rewrites each earlier deployment that it ends (`abandoned_deployments`) or takes apps from
         // (`predecessors`). One such write is already deducted from `max` by `RESERVED_WRITES`, so it is not counted.
@@ -140,7 +145,7 @@ impl Draft<'_> {
         let n_further_deployments = n_superseded.saturating_sub(1);
         let n_writes =
             self.apps.len() + self.groups.len() + self.rollout_writes.len() + n_further_deployments;
-        if n_writes <= max {
+        if n_writes + n_coming <= max {
             return Ok(());
         }
         let message = format!(

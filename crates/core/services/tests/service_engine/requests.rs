@@ -96,6 +96,23 @@ fn the_largest_deployment_can_be_rolled_back() {
 }
 
 #[test]
+fn too_many_new_apps_are_refused_before_any_is_read() {
+    let mut scene = Fixture::new(&[]);
+    let unreadable = (0..5_001).map(|n| json!({"id": n.to_string(), "cpus": "many"}));
+    let apps: Value = unreadable.collect();
+    for request in [
+        Request::UpdateGroup(id("fleet"), json!({"apps": apps})),
+        Request::UpdateApps(apps, UpdateMode::Replace),
+    ] {
+        let refusal = scene.submit(&request, false).unwrap_err().body();
+        assert!(
+            refusal.to_string().contains("split the request"),
+            "{refusal}"
+        );
+    }
+}
+
+#[test]
 fn a_large_group_is_one_write_and_returns_whole_after_its_apps_were_deleted() {
     let mut scene = Fixture::new(&[]);
     let apps: Value = (0..300)
