@@ -35,7 +35,7 @@ TEST_BUILDS = (
     "cargo test --workspace --locked --no-run",
     "cargo test --workspace --locked --no-run --bench '*'",
 )
-EXAMPLE_PAGES = ("README.md", "docs/capacity/clusters.md")
+EXAMPLE_PAGES = ("README.md", "docs/capacity/clusters.md", "docs/workloads/deploying-from-ci.md")
 PYPI_CLIENTS = ("kazoo", "mesoshttp", "avmesos")
 
 
@@ -346,14 +346,18 @@ def _black_box_tests() -> list[Step]:
         ),
         test("shipper", "rsyslog ships output", f"chaos-tests/system/monitoring/run {PROGRAM}", 60, "get-rsyslog"),
         test("applications", "the shop", f"chaos-tests/system/applications/run {PROGRAM}", 180, "get-applications"),
+        test("pipelines", "two stages through a failover", f"chaos-tests/system/pipelines/run {PROGRAM}", 120),
         test(
             "peers", "runs overflow to a peer cluster; access", f"chaos-tests/system/clusters/run {PROGRAM} short", 150
         ),
-        test(
-            "manual",
-            "the examples of some pages; .ci/nightly has all",
-            f"chaos-tests/system/manual/run {PROGRAM} {' '.join(EXAMPLE_PAGES)}",
-            60,
+        replace(
+            test(
+                "manual",
+                "the examples of some pages; .ci/nightly has all",
+                f"chaos-tests/system/manual/run {PROGRAM} {' '.join(EXAMPLE_PAGES)}",
+                120,
+            ),
+            missing=has.programs("jq"),
         ),
         test("browser", "the web pages in Chromium", f"chaos-tests/system/browser/run {PROGRAM}", 360, "get-browser"),
         test(

@@ -94,6 +94,7 @@ pub(crate) struct MasterComponents {
     pub(crate) http: Http,
     pub(crate) tls: Tls,
     pub(crate) access: Access,
+    pub(crate) providers: regency_oidc::Providers,
     pub(crate) secret_keys: crate::secrets::KeyFile,
     pub(crate) credentials: CredentialFlags,
 }

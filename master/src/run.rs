@@ -216,6 +216,7 @@ async fn run_master(mut flags: MasterFlags) -> anyhow::Result<()> {
         http: Http::with_sockets(&tls, sockets.outgoing),
         tls: tls.clone(),
         access,
+        providers: Default::default(),
     });
 
     // 6. Prepare the listener for HTTP clients, and serve the clients that look for the leader in ZooKeeper.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use regency_api::login::LoginIdentity;
 use regency_api::tokens::{TokenRequest, TokenStatus};
 use regency_auth::{IssuedTokens, SecretDigest};
 use regency_raft_store::Consensus;
@@ -34,6 +35,9 @@ pub(crate) struct StoredToken {
     description: String,
     expires_ms: u64,
     author: Option<String>,
+    /// From feature level 23 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) login: Option<LoginIdentity>,
 }
 
 impl StoredToken {
@@ -88,7 +92,54 @@ impl StoredToken {
             description,
             expires_ms: now.0 + 1000 * u64::from(ttl_seconds),
             author: Some(format!("{author:.TEXT_BYTES_MAX$}")),
+            login: None,
         })
+    }
+
+    /// Records who has logged in.
+    pub(crate) fn with_login(self, issuer: &str, subject: &str) -> Self {
+        let clip = |text: &str| {
+            text[..text.floor_char_boundary(TEXT_BYTES_MAX)].replace(char::is_control, " ")
+        };
+        let identity = LoginIdentity {
+            issuer: clip(issuer),
+            subject: clip(subject),
+        };
+        Self {
+            author: Some(identity.subject.clone()),
+            login: Some(identity),
+            ..self
+        }
+    }
+
+    /// Checks that a token from a login is within the `share` of its rule. All logins together leave a tenth of
+    /// `n_max` to administrators and agents.
+    pub(crate) fn check_login_share(
+        &self,
+        state: &State,
+        now: WallTime,
+        share: usize,
+        n_max: usize,
+    ) -> Result<(), Error> {
+        let issuer = |token: &Self| token.login.as_ref().map(|it| it.issuer.clone());
+        let logins = Vec::from_iter(valid(state, now).filter(|it| it.login.is_some()));
+        let is_of_same_rule =
+            |it: &&Self| it.principal == self.principal && issuer(it) == issuer(self);
+        let limit = if logins.iter().filter(is_of_same_rule).count() >= share {
+            format!(
+                "its principal has {share} tokens from this provider, as many as tokens_max of its rule allows"
+            )
+        } else if logins.len() >= n_max - n_max / 10 {
+            format!(
+                "there are {} tokens from logins, nine tenths of --tokens-max",
+                logins.len()
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Error::Forbidden(format!(
+            "the login is refused: {limit}; wait for one to expire, or end pipelines with 'regency logout'"
+        )))
     }
 
     pub(crate) fn id(&self) -> &str {
@@ -103,6 +154,7 @@ impl StoredToken {
             description: self.description,
             expires_ms: self.expires_ms,
             author: self.author,
+            login: self.login,
         }
     }
 
@@ -134,6 +186,16 @@ impl StoredToken {
     pub(crate) fn removal(&self, state: &State) -> DocumentWrite {
         document::remove(state, format!("{PREFIX}{}", self.id()))
     }
+}
+
+/// The text of a new token.
+pub(crate) fn generate(prefix: &str) -> String {
+    // rand's default generator is a cryptographic one, seeded by the kernel (documentation of `rand::rngs::ThreadRng`).
+    format!(
+        "{prefix}{:032x}{:032x}",
+        rand::random::<u128>(),
+        rand::random::<u128>()
+    )
 }
 
 /// All stored tokens, including expired ones. Unreadable documents are skipped, so they authenticate no caller.

@@ -54,6 +54,7 @@ async function main() {
       for (const part of PARTS.filter(isWanted)) await require(`./tests/${part}`)(test, cluster, frameworks);
     });
     if (isWanted('access')) await Cluster.with([...FLAGS, '--tls'], (cluster) => require('./tests/access')(test, cluster));
+    if (isWanted('sign-on')) await require('./tests/sign-on')(test);
     if (isWanted('shop')) await require('./tests/shop')(test);
     if (isWanted('clusters')) await require('./tests/clusters')(test);
   } finally {

@@ -14,6 +14,8 @@ use super::route::RouteAccess;
 
 /// Small, because a signing request is read before its sender is authenticated.
 const SIGNING_REQUEST_BYTES_MAX: usize = 8 << 10;
+/// An ID token may list hundreds of groups.
+const LOGIN_BYTES_MAX: usize = 32 << 10;
 /// Scheduler calls, apps and jobs require the right to register in some role.
 const FRAMEWORK_ACTIONS: &[Action] = &[Action::RegisterFrameworks];
 /// The actions of operator calls that contain lists.
@@ -57,6 +59,7 @@ pub(crate) async fn read<F: Future<Output = Response>>(
     };
     let (bytes_max, limited_by) = match route {
         RouteAccess::AgentJoin => (SIGNING_REQUEST_BYTES_MAX, "the limit of signing requests"),
+        RouteAccess::Login => (LOGIN_BYTES_MAX, "the limit of logins"),
         _ => (bytes_max, "--max-request-bytes"),
     };
     let rule = BodyRule {
@@ -77,6 +80,7 @@ fn actions_for_large_body(
 ) -> Option<&'static [Action]> {
     match route {
         RouteAccess::PeerCluster if caller.peer_cluster().is_some() => None,
+        RouteAccess::Login => None,
         RouteAccess::Secrets => Some(&[Action::ManageSecrets]),
         RouteAccess::Workload => Some(FRAMEWORK_ACTIONS),
         // The web UI's editor of apps posts to these paths.

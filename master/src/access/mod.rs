@@ -12,6 +12,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod body;
+pub(crate) mod cookies;
 pub(crate) mod permissions;
 pub(crate) mod realm;
 pub(crate) mod route;

@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use regency_auth::{Access, AccessDenied, Caller, Realm};
 use regency_tls::{Identity, Transport};
 
+use super::cookies;
 use super::route::RouteAccess;
 
 /// Authenticates a request of any route before its body is read, and attaches its `Caller`.
@@ -28,13 +29,17 @@ pub(crate) async fn authenticate(
     // To read the endpoints of tasks, an agent needs no credentials beyond its TLS certificate.
     let is_agent = route == RouteAccess::Endpoints && agent_name(&head).is_some();
     let realm = if is_agent { Realm::Open } else { realm };
+    if route == RouteAccess::Login {
+        access.admit_login(&head).await?;
+    }
+    cookies::use_token(access, &mut head.headers);
     let caller = access.admit(&head, realm).await?;
     head.extensions.insert(caller.clone());
     // Unauthenticated clients reach the open routes, which need no body. It is dropped, since forwarding would buffer
     // it.
     let body = match realm {
-        // The join token is in the body, whose size the module `body` limits.
-        Realm::Open if route == RouteAccess::AgentJoin => body,
+        // The credential is in the body, whose size the module `body` limits.
+        Realm::Open if matches!(route, RouteAccess::AgentJoin | RouteAccess::Login) => body,
         Realm::Open | Realm::Metrics => Body::empty(),
         Realm::ReadOnly | Realm::ReadWrite | Realm::Scheduler => body,
     };
@@ -77,7 +82,7 @@ fn realm_of_request(
         ["health" | "livez" | "readyz" | "redirect" | "version" | "version.json" | "ping"] => {
             Realm::Open
         }
-        _ if route == RouteAccess::AgentJoin => Realm::Open,
+        _ if matches!(route, RouteAccess::AgentJoin | RouteAccess::Login) => Realm::Open,
         ["metrics"] => Realm::Metrics,
         ["api", "v1", "scheduler"] => Realm::Scheduler,
         ["api" | "quota" | "machine", ..]

@@ -14,6 +14,8 @@ pub(crate) enum RouteAccess {
     Secrets,
     /// The request carries its credential, a join token, in the body.
     AgentJoin,
+    /// A step of a login, which anybody may take at a limited rate.
+    Login,
     /// A read for which an agent's certificate is enough.
     Endpoints,
     /// Called by the masters of a peer cluster, not on behalf of a user.

@@ -68,7 +68,7 @@ pub(super) async fn index(State(cx): State<MasterContext>) -> Response<Body> {
 }
 
 /// Whether the request explicitly accepts HTML, as browsers do.
-fn is_browser(headers: &HeaderMap) -> bool {
+pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
     let accepts = headers.get_all(ACCEPT).into_iter();
     accepts
         .filter_map(|value| value.to_str().ok())

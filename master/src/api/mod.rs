@@ -31,6 +31,7 @@ mod index;
 mod jobs;
 mod latency;
 mod leader_history;
+mod login;
 #[cfg(test)]
 mod malformed;
 mod marathon;
@@ -70,7 +71,7 @@ use self::operator::EventHub;
 use crate::context::MasterContext;
 pub(crate) use admin::record_log_level;
 pub(crate) use agent_files::agent_file;
-pub(crate) use index::overview_for_browsers;
+pub(crate) use index::{is_browser, overview_for_browsers};
 pub(crate) use latency::{record_latency, with_latency};
 pub(crate) use read_pool::{respond_on_read_pool, spawn_on_read_pool};
 pub(crate) use responses::text;

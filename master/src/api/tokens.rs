@@ -48,12 +48,7 @@ pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>
     let author = authorize_administrator(&request)?;
     let cx = &request.cx;
     request.require_leader().await?;
-    // rand's default generator is a cryptographic one, seeded by the kernel (documentation of `rand::rngs::ThreadRng`).
-    let token = format!(
-        "{ISSUED_TOKEN_PREFIX}{:032x}{:032x}",
-        rand::random::<u128>(),
-        rand::random::<u128>()
-    );
+    let token = tokens::generate(ISSUED_TOKEN_PREFIX);
     let stored_token = StoredToken::new(
         request.typed_body()?,
         &SecretDigest::new(token.as_bytes()),
@@ -108,7 +103,7 @@ pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>
 }
 
 /// A token for an unknown principal is not refused, because it may be made before its ACLs.
-fn principal_warning(caller: &Caller, token: &TokenStatus) -> Option<String> {
+pub(super) fn principal_warning(caller: &Caller, token: &TokenStatus) -> Option<String> {
     let principal = token.principal.as_deref()?;
     if token.join || caller.acls()?.names_principal(principal) {
         return None;

@@ -22,6 +22,11 @@ pub struct SecurityFlags {
     #[command(flatten, next_help_heading = "Authentication and authorization")]
     pub access: AccessFlags,
 
+    /// File of the OpenID providers at which people and pipelines log in, and of the rules that give them principals.
+    /// Reloaded when it changes.
+    #[arg(long, value_name = "FILE")]
+    pub sign_on: Option<String>,
+
     /// Require authentication for the scheduler API.
     #[arg(long, alias = "authenticate_http_frameworks", action = Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true", value_name = "BOOL")]
     pub authenticate_http_frameworks: bool,
@@ -51,7 +56,10 @@ impl SecurityFlags {
         let authenticate_frameworks =
             self.authenticate_http_frameworks || self.authenticate_frameworks;
         let access = Access::start(
-            &self.access,
+            &AccessFlags {
+                sign_on_file: self.sign_on.clone(),
+                ..self.access.clone()
+            },
             ServerKind::Master {
                 authenticate_frameworks,
             },

@@ -98,6 +98,7 @@ const BY_PRESENCE: &[&str] = &[
     "tls_crl",
     "credentials",
     "tokens",
+    "sign_on",
 ];
 
 /// The comparable value of each shared flag, by its name on the command line.

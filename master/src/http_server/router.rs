@@ -58,9 +58,11 @@ impl Dispatcher {
         }
         let request = attach_route_access(normalize_path(drop_agent_stream(request)));
         let access = &self.cx.access;
-        let (caller, request) = match realm::authenticate(access, request).await {
-            Ok(admitted) => admitted,
-            Err(denial) => return denial.into_response(),
+        let login_prompt = web::LoginPrompt::for_request(&self.cx, &request);
+        let (caller, request) = match (realm::authenticate(access, request).await, login_prompt) {
+            (Ok(admitted), _) => admitted,
+            (Err(denial), Some(prompt)) => return prompt.instead_of(denial),
+            (Err(denial), None) => return denial.into_response(),
         };
         let bytes_max = self.cx.max_request_bytes;
         body::read(access, bytes_max, &caller, request, |request| {
@@ -159,6 +161,7 @@ fn attach_route_access(mut request: Request) -> Request {
         // The actions of web pages are not in the table of API routes. They start and stop tasks, so they are protected
         // like the API routes that do so.
         Err(_) if path.starts_with("/ui/actions/") => RouteAccess::Workload,
+        Err(_) if web::is_login_step(path) => RouteAccess::Login,
         Err(_) => RouteAccess::default(),
     };
     request.extensions_mut().insert(access);

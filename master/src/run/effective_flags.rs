@@ -103,6 +103,7 @@ mod tests {
             "--credentials=/c",
             "--tokens=/t",
             "--acls=/a",
+            "--sign-on=/s",
             "--tls=offer",
             "--tls-cert=/c",
             "--tls-key=/k",

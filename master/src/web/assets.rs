@@ -77,3 +77,8 @@ pub(super) async fn asset(Path(name): Path<String>) -> Response<Body> {
     ];
     (headers, asset.content).into_response()
 }
+
+/// Serves the style sheet to the pages of a login, whose visitor may read nothing else.
+pub(super) async fn style() -> Response<Body> {
+    ([(CONTENT_TYPE, STYLE.content_type)], STYLE.content).into_response()
+}

@@ -10,6 +10,7 @@ use regency_jobs::JobId;
 use regency_types::WallTime;
 use serde_json::Value;
 
+use super::application;
 use super::column::Column;
 use super::fragments::{
     badge, clip_name, clip_text, command_block, definition_list, duration_text, heading, job_link,
@@ -37,13 +38,18 @@ pub(super) fn latest_state(job: &JobSummary) -> &'static str {
     job.latest_state.map_or("no run", RunState::name)
 }
 
-fn columns() -> [Column<JobSummary>; 9] {
+fn columns() -> [Column<JobSummary>; 10] {
     [
         Column::text("ID", |job: &JobSummary| job.id.clone()).rendered_by(|job| job_link(&job.id)),
         Column::text("Latest run", |job: &JobSummary| {
             latest_state(job).to_owned()
         })
         .rendered_by(|job| badge(latest_state(job))),
+        Column::text("Application", |job: &JobSummary| {
+            job.application.clone().unwrap_or_default()
+        })
+        .rendered_by(|job| application::link(&Page::Jobs, job.application.as_deref()))
+        .hidden_if_empty(),
         Column::time("Created", |job| job.latest_created_ms.map(WallTime)),
         Column::number("Unfinished", |job| job.unfinished_runs as f64),
         Column::number("Succeeded", |job| job.succeeded_runs as f64),
@@ -59,10 +65,12 @@ fn columns() -> [Column<JobSummary>; 9] {
 }
 
 pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Markup {
-    let jobs = visible_jobs(context);
+    let mut jobs = visible_jobs(context);
     let is_empty = jobs.is_empty();
+    jobs.retain(|job| table_query.admits(job.application.as_deref()));
     html! {
         h1 { "Jobs" }
+        (application::filter_note(&Page::Jobs, table_query))
         (paginated_table("jobs", &columns(), jobs, table_query))
         @if is_empty { p.dim { code { "regency apply FILE" } " defines one." } }
     }

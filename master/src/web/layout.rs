@@ -10,12 +10,17 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::assets::{ICON, SCRIPT, STYLE, WORKER};
 use super::fragments::duration_text;
+use super::login_pages;
 use super::page::Page;
 use super::page_context::{PageContext, StatusLine};
 
 /// The message both for an object that does not exist and for one that the visitor may not see.
 pub(super) const NOT_FOUND_MESSAGE: &str =
     "It was removed, this master has not heard of it yet, or you are not allowed to see it.";
+
+/// The content security policy of a page that connects to no other master.
+pub(super) const BASE_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
+    form-action 'self'; frame-ancestors 'none'; base-uri 'none'; connect-src 'self'";
 
 /// A page. If it `is_live`, `main` is replaced when it changes; `static_part` below it stays as it is.
 pub(super) fn full_page(
@@ -88,6 +93,7 @@ fn document(context: &PageContext, section: Option<&Page>, title: &str, main: &M
                             @if let Some(age) = age { (duration_text(age)) " old" } @else { "age unknown" }
                         }
                         button #pause hidden { "Pause" }
+                        (login_pages::account(&context.rights.0))
                     }
                 }
                 main #main tabindex="-1" {
@@ -123,6 +129,14 @@ pub(super) fn status_line(status_line: &StatusLine) -> Markup {
 }
 
 fn html_response(context: &PageContext, code: StatusCode, markup: Markup) -> Response<Body> {
+    response_with_policy(code, markup, &content_security_policy(context))
+}
+
+pub(super) fn response_with_policy(
+    code: StatusCode,
+    markup: Markup,
+    policy: &str,
+) -> Response<Body> {
     let mut response = Response::new(Body::from(markup.into_string()));
     *response.status_mut() = code;
     let headers = response.headers_mut();
@@ -135,7 +149,7 @@ fn html_response(context: &PageContext, code: StatusCode, markup: Markup) -> Res
     for (name, value) in constant_headers {
         headers.insert(name, HeaderValue::from_static(value));
     }
-    if let Ok(policy) = HeaderValue::from_str(&content_security_policy(context)) {
+    if let Ok(policy) = HeaderValue::from_str(policy) {
         headers.insert(CONTENT_SECURITY_POLICY, policy);
     }
     response
@@ -144,9 +158,7 @@ fn html_response(context: &PageContext, code: StatusCode, markup: Markup) -> Res
 /// Returns the content security policy. It allows connections to other masters, which the browser probes when this
 /// master is unreachable.
 fn content_security_policy(context: &PageContext) -> String {
-    let mut policy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
-                      form-action 'self'; frame-ancestors 'none'; base-uri 'none'; connect-src 'self'"
-        .to_owned();
+    let mut policy = BASE_POLICY.to_owned();
     // Host names come from the flags of masters, and one with a space or `;` would change the policy. They need no
     // scheme, since that of the page applies.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);

@@ -20,6 +20,7 @@
 //! | `…/kill`, `…/teardown`, `…/drain`, `…/reactivate` | what will happen (GET), and the call (POST) | [`action`] |
 //! | `/ui/actions/…` | the same for apps and jobs; a shell in a task | [`workload_action`], [`editor`], [`terminal`] |
 //! | `/ui/runbooks/NAME` | what to do about a problem | [`runbooks`] |
+//! | `/ui/login`, `/ui/logout` | the login at an OpenID provider | [`login`], [`login_pages`] |
 //! | `/ui/live?page=…` | updates of pages | [`live`], [`live_pages`] |
 //!
 //! A page is a function of a [`page_context::PageContext`]. [`handlers`] create one, and query the leader and agents on
@@ -31,6 +32,7 @@ mod action;
 mod agent_groups;
 mod agents;
 mod api_reference;
+mod application;
 mod assets;
 mod autoscale;
 mod bars;
@@ -50,6 +52,8 @@ mod layout;
 mod leader_query;
 mod live;
 mod live_pages;
+mod login;
+mod login_pages;
 mod logs;
 mod maintenance;
 mod masters;
@@ -84,9 +88,10 @@ mod tests;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::routing::get;
+use axum::routing::{get, post};
 
 use self::live_pages::LivePages;
+pub(crate) use self::login::{LoginPrompt, is_login_step};
 use crate::context::MasterContext;
 use crate::slots::SlotLimit;
 
@@ -118,6 +123,11 @@ pub(crate) fn routes(web_state: WebState) -> Router {
         .route("/ui", get(handlers::show))
         .route("/ui/api", get(api_reference::show))
         .route(terminal::ROUTE, get(terminal::page).post(terminal::start))
+        .route(login::PATH, get(login::show))
+        .route(login::START, get(login::start))
+        .route(login::CALLBACK, get(login::finish))
+        .route(login::STYLE, get(assets::style))
+        .route(login::LOGOUT, post(login::log_out))
         .route("/ui/runbooks/{name}", get(runbooks::show))
         .route("/ui/live", get(live::live))
         .route("/ui/assets/{name}", get(assets::asset))

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use regency_api::short_id;
 use regency_services::{Catalog, Definition, Deployment, PathId, Service, Status};
 
+use super::application;
 use super::bars::{Colour, Segment, bar};
 use super::column::Column;
 use super::fragments::{badge, mebibytes_text, page_link};
@@ -48,6 +49,10 @@ impl<'a> AppRow<'a> {
         }
     }
 
+    fn application(&self) -> Option<&str> {
+        self.definition.app.application.as_deref()
+    }
+
     /// Whether instances may be waiting for their launch.
     pub(super) fn may_have_queued_instances(&self) -> bool {
         self.service.counts().up_to_date < self.definition.app.instances as usize
@@ -88,7 +93,7 @@ pub(super) fn link(id: &str) -> Markup {
     page_link(&Page::Service(id.to_owned()), id)
 }
 
-fn columns<'a>() -> [Column<AppRow<'a>>; 8] {
+fn columns<'a>() -> [Column<AppRow<'a>>; 9] {
     [
         Column::text("ID", |row: &AppRow<'_>| row.service.id.to_string())
             .rendered_by(|row| link(row.service.id.as_str())),
@@ -98,6 +103,11 @@ fn columns<'a>() -> [Column<AppRow<'a>>; 8] {
             row.service.counts().serving as f64
         })
         .rendered_by(AppRow::serving),
+        Column::text("Application", |row: &AppRow<'_>| {
+            row.application().unwrap_or_default().to_owned()
+        })
+        .rendered_by(|row| application::link(&Page::Services, row.application()))
+        .hidden_if_empty(),
         Column::text("Role", |row| row.definition.app.role.clone()),
         Column::number("CPUs each", AppRow::instance_cpus),
         Column::number("Mem each", AppRow::instance_mem)
@@ -110,13 +120,15 @@ fn columns<'a>() -> [Column<AppRow<'a>>; 8] {
 }
 
 pub(super) fn list_page(context: &PageContext, table_query: &TableQuery) -> Markup {
-    let rows: Vec<_> = AppRow::all(context).collect();
+    let mut rows: Vec<_> = AppRow::all(context).collect();
     let is_empty = rows.is_empty();
+    rows.retain(|row| table_query.admits(row.application()));
     html! {
         div.heading {
             h1 { "Services" }
             div.buttons { (WorkloadVerb::Create.button(context, "service")) (Page::Volumes.button()) }
         }
+        (application::filter_note(&Page::Services, table_query))
         (subgroup_links(&PathId::root(), &rows))
         (paginated_table("services", &columns(), rows, table_query))
         @if is_empty { p.dim { code { "regency apply FILE" } " starts one." } }

@@ -20,6 +20,8 @@ pub(super) struct TableQuery {
     pub(super) page: usize,
     /// The directory that is listed, which links have to keep; empty for other tables.
     pub(super) path: String,
+    /// The application whose apps or jobs are listed; empty for all.
+    pub(super) application: String,
     /// Timeout of the search.
     pub(super) timeout: Option<Duration>,
 }
@@ -39,6 +41,7 @@ impl TableQuery {
         let page = take("page").parse::<usize>().unwrap_or(1);
         Self {
             search: take("search"),
+            application: take("application"),
             descending: sort.starts_with('-'),
             sort: sort.trim_start_matches('-').to_owned(),
             page: page.saturating_sub(1),
@@ -48,7 +51,15 @@ impl TableQuery {
 
     /// Whether this selects the first page, without search or sorting. Only that view gets live updates.
     pub(super) fn is_default(&self) -> bool {
-        self.search.is_empty() && self.sort.is_empty() && self.page == 0
+        self.search.is_empty()
+            && self.sort.is_empty()
+            && self.application.is_empty()
+            && self.page == 0
+    }
+
+    /// Whether an app or job of this application is listed.
+    pub(super) fn admits(&self, application: Option<&str>) -> bool {
+        self.application.is_empty() || application == Some(&self.application)
     }
 
     pub(super) fn is_sorted_by(&self, column: &str) -> bool {
@@ -60,6 +71,7 @@ impl TableQuery {
         let minus = if self.descending { "-" } else { "" };
         let parameters = [
             ("path", self.path.clone()),
+            ("application", self.application.clone()),
             ("sort", format!("{minus}{}", self.sort)),
         ];
         parameters
@@ -81,6 +93,7 @@ impl TableQuery {
     pub(super) fn reset(&self) -> Self {
         Self {
             path: self.path.clone(),
+            application: self.application.clone(),
             ..Self::default()
         }
     }

@@ -80,13 +80,22 @@ impl Visitor {
         operator_api: &Router,
         request: ApiRequest,
     ) -> Result<Response<Body>, ApiFailure> {
+        error_for_status(self.send(operator_api, request).await?).await
+    }
+
+    /// Like [`Self::call`], but returns any response.
+    pub(super) async fn send(
+        &self,
+        operator_api: &Router,
+        request: ApiRequest,
+    ) -> Result<Response<Body>, ApiFailure> {
         let mut head = self.authenticated_head(&request.target)?;
         head.method = request.method;
         head.headers
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let request = Request::from_parts(head, Body::from(request.body.to_string()));
         let Ok(response) = operator_api.clone().oneshot(request).await;
-        error_for_status(response).await
+        Ok(response)
     }
 
     /// Reads JSON from a route for operators.
@@ -135,7 +144,7 @@ pub(super) async fn read_json<T: DeserializeOwned>(
     })
 }
 
-async fn read_body(response: Response<Body>) -> Result<Bytes, ApiFailure> {
+pub(super) async fn read_body(response: Response<Body>) -> Result<Bytes, ApiFailure> {
     let body = response.into_body().collect().await;
     Ok(body
         .map_err(|error| ApiFailure::new(StatusCode::BAD_GATEWAY, error))?

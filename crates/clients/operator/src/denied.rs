@@ -32,10 +32,17 @@ impl Denied {
         if self.denial == Denial::Unauthenticated
             && let Some(reason) = response.and_then(|it| json_message(&it.body))
         {
-            self.message =
-                format!("401 Unauthorized: {reason}; 'regency token create' makes a new one");
+            self.message = format!(
+                "401 Unauthorized: {reason}; 'regency token create' makes a new one, and so does 'regency login'"
+            );
         }
         self
+    }
+
+    /// Whether the credentials are missing, wrong or no longer valid.
+    #[must_use]
+    pub const fn is_unauthenticated(&self) -> bool {
+        matches!(self.denial, Denial::Unauthenticated)
     }
 
     pub(crate) const fn is_about_tls(&self) -> bool {
@@ -63,7 +70,7 @@ const fn advice(denial: &Denial) -> &'static str {
     match denial {
         Denial::NeedsTls => "; give --tls-ca",
         Denial::Unauthenticated => {
-            "; give --tls-cert and --tls-key, --token-file, or --credential; a token may have expired"
+            "; give --tls-cert and --tls-key, --token-file, or --credential; a token may have expired; with sign-on, run 'regency login'"
         }
         Denial::RateLimited => "; try again later",
         Denial::Tls(_) | Denial::Forbidden(_) => "",

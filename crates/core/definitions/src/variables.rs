@@ -1,10 +1,12 @@
 //! Variables, whose values replace `${var.NAME}` in definitions.
 //!
-//! The *declaration* is a document `{variables: {NAME: DEFAULT, ...}}`, in which `null` makes a variable required.
+//! The *declaration* is a document `{application: NAME, variables: {NAME: DEFAULT, ...}}` with one or both of these,
+//! in which `null` makes a variable required.
 //! References are replaced in the parsed tree, so a value cannot become structure.
 
 use std::collections::BTreeMap;
 
+use regency_workload::application::check_name;
 use regency_workload::schema::FieldType;
 use serde_json::Value;
 
@@ -40,7 +42,18 @@ struct Variable {
 /// Whether a document is a declaration. Every app, group and job has an `id`.
 #[must_use]
 pub fn is_declaration(document: &Node) -> bool {
-    document.get("variables").is_some() && document.get("id").is_none()
+    let has = |key| document.get(key).is_some();
+    (has("variables") || has("application")) && !has("id")
+}
+
+/// Changes the texts of a definition so that replacing its references gives those texts back.
+pub fn escape(definition: &mut Value) {
+    match definition {
+        Value::String(text) => *text = text.replace(OPENING, &format!("${OPENING}")),
+        Value::Array(items) => items.iter_mut().for_each(escape),
+        Value::Object(fields) => fields.values_mut().for_each(escape),
+        _ => {}
+    }
 }
 
 /// The line of the first value that looks like a reference. `line` is that of the node itself.
@@ -64,8 +77,10 @@ impl Variables {
                 for member in members_of(value, *line, mistakes) {
                     record(mistakes, member.line, variables.add(member));
                 }
-            } else if !key.starts_with("x-") {
-                let text = format!("unknown field '{key}' beside 'variables'");
+            } else if key != "application" && !key.starts_with("x-") {
+                let text = format!(
+                    "unknown field '{key}' beside 'variables' or 'application'; an app or job needs an 'id'"
+                );
                 record(mistakes, *line, Err(text));
             }
         }
@@ -136,13 +151,40 @@ impl Variables {
         definition: &mut Node,
         field_type: &FieldType,
     ) -> Vec<VariableMistake> {
-        let mut replacer = ReferenceReplacer {
+        let mut replacer = self.replacer();
+        replacer.visit(definition, field_type, "", 0);
+        replacer.mistakes
+    }
+
+    /// The name of the application in a declaration, with its references replaced.
+    ///
+    /// # Errors
+    /// If a reference or the resulting name is invalid.
+    pub fn application(&self, declaration: &Node) -> Result<Option<String>, VariableMistake> {
+        let Some(node) = declaration.get("application") else {
+            return Ok(None);
+        };
+        let name = || {
+            let written = text_of("application", node).ok().flatten();
+            let written = written.ok_or("'application' needs a name, such as shop")?;
+            let name = self.replacer().text(&written)?;
+            check_name(&name).map_err(|error| format!("'application' {error}"))?;
+            Ok(Some(name))
+        };
+        name().map_err(|text| VariableMistake {
+            line: declaration
+                .line_of(["application"].into_iter())
+                .unwrap_or(0),
+            text,
+        })
+    }
+
+    const fn replacer(&self) -> ReferenceReplacer<'_> {
+        ReferenceReplacer {
             variables: self,
             bytes_left: INSERTED_BYTES_MAX,
             mistakes: Vec::new(),
-        };
-        replacer.visit(definition, field_type, "", 0);
-        replacer.mistakes
+        }
     }
 
     fn undeclared(&self, name: &str) -> String {
@@ -397,7 +439,7 @@ mod tests {
             [
                 "2: 'a.b' cannot be the name of a variable; use letters, digits, _ and -",
                 "3: variable 'list' is a list or a mapping; expected text, a number or a boolean",
-                "5: unknown field 'vars' beside 'variables'",
+                "5: unknown field 'vars' beside 'variables' or 'application'; an app or job needs an 'id'",
                 "1: variable 'tag' has no value; write \"\" for an empty one",
                 "2: unknown variable 'size'; declare it under 'variables'",
                 "1: expected variables as 'NAME: VALUE'",

@@ -30,6 +30,8 @@ pub(crate) enum Blocker {
     ActiveRun(RunKey),
     /// The run was handed to a peer cluster, or a peer is to be tried before this cluster.
     Peer,
+    /// Its home cluster holds it, because its author has lost the rights there.
+    Home,
 }
 
 /// The first condition that keeps a run from launching in this cluster, if any does.
@@ -38,7 +40,7 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
     if blocker.is_none() && run.is_left_to_peers() {
         return Some(Blocker::Peer);
     }
-    blocker
+    blocker.or(run.is_held_by_home.then_some(Blocker::Home))
 }
 
 /// The conditions that apply wherever the run executes: here, or in a peer, which is another cluster that its job names.

@@ -35,12 +35,16 @@
 //! | 20 | in documents, the last failures of each app |
 //! | 21 | any command in a [`Command::Batch`] |
 //! | 22 | compressed entries; an update of a living instance is acknowledged when it is applied |
+//! | 23 | in documents, the application of an app or job, tokens from logins, and runs that their home cluster holds |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 22;
+pub const FEATURE_LEVEL: u32 = 23;
+
+/// The level from which on apps and jobs store their application, people and pipelines log in, and a home holds its runs in a peer.
+pub const FEATURE_LEVEL_DELIVERY: u32 = 23;
 
 /// The level from which on entries may be compressed, and the updates of living instances need no acknowledgement by their engine.
 pub const FEATURE_LEVEL_COMPRESSED_ENTRIES: u32 = 22;

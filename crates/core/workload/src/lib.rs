@@ -9,11 +9,13 @@
 //! | [`constraint`], [`pattern`], [`fit`], [`explain`] | whether a task fits on an agent, and why it fits on none |
 //! | [`stable_ports`] | the ports that lead to upstreams and VIPs |
 //! | [`before_deploy`], [`every_agent`] | what jobs, planner and scaler know of these fields of apps |
+//! | [`application`] | the name of what is applied together, and what it protects |
 //! | [`preview`] | the effect of a change before it is made |
 //! | [`offers`], [`roles`], [`Call`] | their offers and scheduler calls |
 //! | [`restore`] | the phases after a restore, and the drains that it holds |
 //! | [`Rights`] | the interface to the ACLs |
 
+pub mod application;
 pub mod before_deploy;
 mod call;
 pub mod constraint;

@@ -35,12 +35,23 @@ pub struct JobList {
     pub jobs: Vec<JobSummary>,
 }
 
+/// The request to remove a job that the files of its application no longer define.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PrunedJob {
+    /// The application to which it must still belong.
+    pub application: String,
+}
+
 /// The state of a job in short.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct JobSummary {
     /// Its id.
     pub id: String,
+    /// The application that it belongs to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
     /// The jobs that it depends on.
     pub dependencies: Vec<String>,
     /// Its schedules.

@@ -22,6 +22,7 @@ pub mod exec;
 pub mod explain;
 pub mod jobs;
 pub mod leader_history;
+pub mod login;
 pub mod members;
 pub mod names;
 pub mod plan;

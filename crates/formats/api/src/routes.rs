@@ -70,6 +70,11 @@ pub const REENCRYPT_SECRETS: &str = "/regency/reencrypt-secrets";
 /// `GET`: a [`TokenList`](crate::tokens::TokenList). `POST`: a [`TokenRequest`](crate::tokens::TokenRequest). With an id
 /// appended, `DELETE`.
 pub const TOKENS: &str = "/regency/tokens";
+/// `GET`: the [`LoginOptions`](crate::login::LoginOptions). `POST`: a [`LoginRequest`](crate::login::LoginRequest).
+/// `DELETE` revokes the caller's token.
+pub const LOGIN: &str = "/regency/login";
+/// `POST`: the name of an application, and the apps that have left it.
+pub const PRUNE: &str = "/regency/prune";
 /// `GET`: the [`CallerIdentity`](crate::tokens::CallerIdentity).
 pub const IDENTITY: &str = "/regency/identity";
 /// `POST`: a [`CertificateRequest`](crate::tokens::CertificateRequest).

@@ -35,6 +35,9 @@ pub struct TokenStatus {
     pub expires_ms: u64,
     /// The principal that created it.
     pub author: Option<String>,
+    /// Who has logged in, if it comes from a login.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub login: Option<crate::login::LoginIdentity>,
 }
 
 /// The sender of a request, as the masters see it.

@@ -29,9 +29,13 @@ use crate::policy_files::{LoadError, Policy, PolicyFiles};
 use crate::rate_limit::{RateLimit, RateLimitKey};
 use crate::realm::{Realm, ServerKind};
 use crate::refusals::{RefusalLog, RefusalRecord};
+use crate::sign_on::SignOn;
 
 /// Interval at which the policy files are polled. A change takes effect after two polls.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+/// For each address.
+const LOGINS_PER_SECOND: NonZeroU32 = NonZeroU32::new(20).unwrap();
+const LOGIN_BURST: NonZeroU32 = NonZeroU32::new(200).unwrap();
 
 /// The access control of one process. Cheap to clone. The default allows all requests.
 #[derive(Debug, Clone, Default)]
@@ -45,6 +49,8 @@ pub(crate) struct Shared {
     authorization: Authorization,
     policy: watch::Sender<Arc<Policy>>,
     rate_limit: Option<RateLimit>,
+    /// For the routes of logins, which anybody may call.
+    login_rate_limit: RateLimit,
     /// The protection that is missing for the listen address; see [`AccessStatus::insecure`].
     insecure: Option<String>,
     /// The store of issued tokens, once [`Access::accept_tokens`] has set it.
@@ -61,6 +67,7 @@ impl Default for Shared {
             authorization: Authorization::default(),
             policy: watch::Sender::default(),
             rate_limit: None,
+            login_rate_limit: RateLimit::new(LOGINS_PER_SECOND, LOGIN_BURST),
             insecure: None,
             issued: OnceLock::new(),
             refusals: RefusalLog::default(),
@@ -122,6 +129,7 @@ impl Access {
             policy: watch::Sender::new(Arc::new(files.policy.clone())),
             rate_limit: NonZeroU32::new(flags.request_rate_max)
                 .map(|rate| RateLimit::new(rate, flags.request_burst_max)),
+            login_rate_limit: RateLimit::new(LOGINS_PER_SECOND, LOGIN_BURST),
             insecure,
             issued: OnceLock::new(),
             refusals: RefusalLog::default(),
@@ -284,6 +292,40 @@ impl Access {
         }
     }
 
+    /// The providers and rules in force; `None` without `--sign-on`.
+    #[must_use]
+    pub fn sign_on(&self) -> Option<Arc<SignOn>> {
+        self.0.policy.borrow().sign_on.clone()
+    }
+
+    /// Counts a request to a route of logins.
+    ///
+    /// # Errors
+    /// When it is one too many from its address.
+    pub async fn admit_login(&self, head: &Parts) -> Result<(), AccessDenied> {
+        // Without the file no login costs anything, and nothing would forget the addresses.
+        if self.sign_on().is_none() {
+            return Ok(());
+        }
+        let address = head.extensions.get().map(|PeerAddr(client)| client.ip());
+        let key = RateLimitKey::Address(address);
+        let result = self.0.login_rate_limit.acquire(&key, Realm::Open).await;
+        result.map_err(|_| AccessDenied::TooManyLogins)
+    }
+
+    /// Counts, logs and lists a login that was refused.
+    pub fn record_refused_login(&self, head: &Parts) {
+        let address = head
+            .extensions
+            .get()
+            .map(|PeerAddr(client)| client.ip().to_string());
+        let enforced = true;
+        count_refusal("unauthenticated");
+        self.0
+            .refusals
+            .record(None, "log_in", &address.unwrap_or_default(), enforced);
+    }
+
     /// Whether this realm requires a principal.
     #[must_use]
     pub fn requires_authentication(&self, realm: Realm) -> bool {
@@ -402,8 +444,10 @@ fn authenticated_realms(
     flags: &AccessFlags,
     tls: Mode,
 ) -> Result<BTreeSet<Realm>, LoadError> {
-    let can_authenticate =
-        flags.credentials.is_some() || flags.tokens.is_some() || tls != Mode::Off;
+    let can_authenticate = flags.credentials.is_some()
+        || flags.tokens.is_some()
+        || flags.sign_on_file.is_some()
+        || tls != Mode::Off;
     let set_flags = || realm_flags.iter().filter(|it| it.is_set);
     if !can_authenticate && let Some(RealmFlag { flag, .. }) = set_flags().next() {
         return Err(LoadError(format!(
@@ -452,6 +496,7 @@ async fn reload_periodically(shared: Weak<Shared>, mut files: PolicyFiles) {
             if let Some(rate_limit) = &shared.rate_limit {
                 rate_limit.forget_idle();
             }
+            shared.login_rate_limit.forget_idle();
             files
         });
         files = match reload.await {

@@ -60,6 +60,15 @@ impl Caller {
         }
     }
 
+    /// Whether the pages have a login.
+    #[must_use]
+    pub fn can_log_in_on_pages(&self) -> bool {
+        self.policy
+            .sign_on
+            .as_ref()
+            .is_some_and(|it| it.pages_url().is_some())
+    }
+
     /// Whether the request came with a master's certificate.
     #[must_use]
     pub const fn is_forwarded(&self) -> bool {

@@ -41,6 +41,9 @@ pub enum AccessDenied {
         /// Seconds until the next request is accepted.
         retry_after_secs: u64,
     },
+    /// 429.
+    #[error("Too many logins from this address; try again in 1 s")]
+    TooManyLogins,
 }
 
 fn describe_principal(principal: Option<&str>) -> String {
@@ -80,6 +83,9 @@ impl IntoResponse for AccessDenied {
             }
             Self::Unauthorized { .. } | Self::CrossSite | Self::Peer(_) => {
                 (StatusCode::FORBIDDEN, text).into_response()
+            }
+            Self::TooManyLogins => {
+                (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, 1)], text).into_response()
             }
             Self::TooManyRequests { retry_after_secs } => (
                 StatusCode::TOO_MANY_REQUESTS,

@@ -23,6 +23,10 @@ pub struct AccessFlags {
     #[arg(long, value_name = "FILE")]
     pub acls: Option<String>,
 
+    /// The file of `--sign-on`, a flag that only masters have.
+    #[arg(skip)]
+    pub sign_on_file: Option<String>,
+
     /// Handling of requests that --acls does not allow.
     #[arg(long, value_enum, default_value_t = Authorization::Enforce, requires = "acls", value_name = "MODE")]
     pub authorization: Authorization,

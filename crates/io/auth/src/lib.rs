@@ -18,6 +18,7 @@ mod rate_limit;
 mod realm;
 mod refusals;
 mod secrets;
+pub mod sign_on;
 
 pub use access::{Access, AccessStatus};
 pub use body::BodyRule;

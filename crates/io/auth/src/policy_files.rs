@@ -1,6 +1,7 @@
-//! The policy files (credentials, tokens, ACLs): loaded at start and reloaded when they change.
+//! The policy files (credentials, tokens, ACLs, sign-on): loaded at start and reloaded when they change.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use metrics::gauge;
 use regency_acl::Acls;
@@ -11,6 +12,7 @@ use ring::digest::{SHA256, digest};
 use crate::flags::AccessFlags;
 use crate::metrics::{ACLS_DIGEST, FILE_BYTES, FILES_INVALID, FLAG};
 use crate::secrets::Secrets;
+use crate::sign_on::SignOn;
 
 /// Invalid access control flags or files. One line that names flag, file, entry and remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +25,7 @@ pub(crate) struct Policy {
     pub(crate) credentials: Secrets,
     pub(crate) tokens: Secrets,
     pub(crate) acls: Option<Acls>,
+    pub(crate) sign_on: Option<Arc<SignOn>>,
     /// A digest of the ACLs. It has 48 bits, so that the `f64` of a gauge holds it exactly.
     pub(crate) acls_digest: Option<u64>,
     /// The names of the peer clusters, which do not come from the policy files.
@@ -39,6 +42,7 @@ enum PolicyFileKind {
     Credentials,
     Tokens,
     Acls,
+    SignOn,
 }
 
 impl PolicyFileKind {
@@ -47,6 +51,7 @@ impl PolicyFileKind {
             Self::Credentials => "credentials",
             Self::Tokens => "tokens",
             Self::Acls => "acls",
+            Self::SignOn => "sign-on",
         }
     }
 }
@@ -87,6 +92,10 @@ impl Policy {
                 self.acls = Some(acls);
                 self.acls_digest = Some(digest);
                 warnings = problems.iter().map(ToString::to_string).collect();
+            }
+            PolicyFileKind::SignOn => {
+                self.sign_on = Some(SignOn::parse(text).map_err(|error| invalid(&error))?.into());
+                warnings = Vec::new();
             }
         }
         for warning in warnings {
@@ -147,12 +156,18 @@ impl PolicyFile {
             .content
             .as_ref()
             .map_err(|reason| LoadError(format!("{source}: {reason}")))?;
-        if is_open_to_all(&self.path) && self.kind != PolicyFileKind::Acls {
+        let result = policy.load(self.kind, &source, text);
+        let has_secrets = match self.kind {
+            PolicyFileKind::Credentials | PolicyFileKind::Tokens => true,
+            PolicyFileKind::Acls => false,
+            PolicyFileKind::SignOn => policy.sign_on.as_deref().is_some_and(SignOn::has_secrets),
+        };
+        if has_secrets && is_open_to_all(&self.path) {
             tracing::warn!(
                 "{source}: holds secrets and is accessible to all users; run chmod 600 on it"
             );
         }
-        policy.load(self.kind, &source, text)
+        result
     }
 }
 
@@ -187,6 +202,7 @@ impl PolicyFiles {
             (PolicyFileKind::Credentials, &flags.credentials),
             (PolicyFileKind::Tokens, &flags.tokens),
             (PolicyFileKind::Acls, &flags.acls),
+            (PolicyFileKind::SignOn, &flags.sign_on_file),
         ];
         for (kind, value) in flag_values {
             let Some(value) = value else { continue };

@@ -88,7 +88,8 @@ enum Command {
     Run(commands::run::Flags),
     /// Create or replace the apps and jobs of files and folders.
     ///
-    /// All are checked before any is changed.
+    /// All are checked before any is changed. If the files name their application, its jobs change after its apps
+    /// are deployed, and --prune removes what has left it.
     Apply(commands::application::ApplyFlags),
     /// Show what `apply` would change, what would restart, and whether it would fit.
     ///
@@ -137,6 +138,12 @@ enum Command {
     /// Create and revoke tokens that expire, for clients and for joining agents.
     #[command(subcommand)]
     Token(commands::token::TokenCommand),
+    /// Log in at the cluster's OpenID provider, or with the JWT of a pipeline.
+    ///
+    /// Later commands for the same --masters use the token. With --token-file it is written there instead.
+    Login(commands::login::LoginFlags),
+    /// Revoke the token of a login, and remove its file.
+    Logout(commands::QueryFlags),
     /// Show who uses the stores of services, jobs and secrets, and set their capacity.
     #[command(subcommand)]
     Store(commands::store::StoreCommand),
@@ -277,6 +284,8 @@ fn run(program: Program, variables: &MesosVariables) -> anyhow::Result<ExitCode>
         Command::Store(command) => commands::store::run(command),
         Command::Volume(command) => commands::volume::run(command),
         Command::Token(command) => commands::token::run(command),
+        Command::Login(flags) => commands::login::log_in(&flags),
+        Command::Logout(flags) => commands::login::log_out(&flags),
         Command::Top(flags) => commands::top::run(&flags),
         Command::Events(flags) => commands::events::run(&flags),
         Command::Frameworks(flags) => commands::frameworks::run(&flags),

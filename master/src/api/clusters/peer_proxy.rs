@@ -63,11 +63,12 @@ const RESPONSE_HEADER_PREFIXES: [&str; 14] = [
     "x-marathon-",
 ];
 /// The path prefixes that are neither forwarded to a peer nor accepted from one.
-const LOCAL_ROUTES: [&str; 13] = [
+const LOCAL_ROUTES: [&str; 14] = [
     routes::AGENT_CERTIFICATES,
     routes::AUDIT_LOG_LEVEL,
     routes::CLUSTERS,
     routes::LAST_BACKUP,
+    routes::LOGIN,
     routes::REENCRYPT_SECRETS,
     routes::SECRETS,
     routes::SNAPSHOT,

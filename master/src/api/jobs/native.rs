@@ -9,7 +9,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use regency_api::jobs::{JobStatus, Run, RunList, StartedRuns, Submission, Workflow};
+use regency_api::jobs::{JobList, JobStatus, Run, RunList, StartedRuns, Submission, Workflow};
 use regency_jobs::request::{Request, ResponseSubject};
 use regency_jobs::view::View;
 use regency_workload::Error;
@@ -22,6 +22,14 @@ const PAGE_DEFAULT: usize = 20;
 const PAGE_MAX: usize = 1_000;
 
 type Reply<T> = Result<Json<T>, WorkloadError>;
+
+pub(in crate::api) fn jobs(request: &RequestContext, view: &View<'_>) -> Result<JobList, Error> {
+    let mut list = view.jobs();
+    if let application @ Some(_) = request.parameters.text("application") {
+        list.jobs.retain(|job| job.application == application);
+    }
+    Ok(list)
+}
 
 pub(in crate::api) async fn job(request: RequestContext) -> Reply<JobStatus> {
     let mut status = request

@@ -115,6 +115,7 @@ fn apps_response(
         id: parameters.text("id"),
         cmd: parameters.text("cmd"),
         labels,
+        application: parameters.text("application"),
     };
     let apps = view::app::list(catalog, &context.rights, &filter, embed);
     Ok(reply::json(

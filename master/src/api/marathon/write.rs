@@ -129,10 +129,13 @@ fn plan(
     let catalog = base.services();
     let Plan { deployment, writes } = request.plan(&catalog, plan_context)?;
     // A retried request writes nothing and skips the check, since its first attempt has changed the version.
-    if let Some(expected_version) = parameters.text("ifVersion")
-        && !writes.is_empty()
-    {
-        request.check_version(&catalog, &expected_version)?;
+    if !writes.is_empty() {
+        for expected in parameters.all("ifVersion").filter(|it| !it.is_empty()) {
+            request.check_version(&catalog, &deployment, expected)?;
+        }
+        if let Some(application) = parameters.text("ifApplication") {
+            catalog.check_application(&deployment, &application)?;
+        }
     }
     let change = Change::from(writes);
     if parameters.bool_or("keepTraffic", false)? && !change.is_empty() {
@@ -182,6 +185,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
         Request::RestartApp(_) => "restart_app",
         Request::Promote(_) => "promote_app",
         Request::DeleteApp(_) => "delete_app",
+        Request::Prune(_) => "prune_apps",
         Request::DestroyVolume(_) => "destroy_volume",
         Request::Kill(_, KillMode::Wipe) => "wipe_instances",
         Request::Kill(..) => "kill_instances",

@@ -11,6 +11,7 @@
 use regency_api::audit::AuditLog;
 use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session};
 use regency_api::explain::Explanation;
+use regency_api::login::{LoginOptions, LoginRequest};
 use regency_api::members::{
     AddMember, Health, MemberIds, Membership, ReplaceMember, TransferLeader,
 };
@@ -31,11 +32,13 @@ use serde_json::{Map, Value, json};
 
 use super::table::RouteEffect::Action;
 use super::table::RouteTable;
-use crate::access::route::RouteAccess::{AgentJoin, Confidential, Operator, Secrets, Workload};
+use crate::access::route::RouteAccess::{
+    AgentJoin, Confidential, Login, Operator, Secrets, Workload,
+};
 use crate::api::admin::{self, members};
 use crate::api::{
-    agent_certificates, agent_files, exec, explain, problems, restore, scaling, secrets, stores,
-    term_watch, tokens, usage,
+    agent_certificates, agent_files, exec, explain, login, problems, restore, scaling, secrets,
+    stores, term_watch, tokens, usage,
 };
 
 const OCTET_STREAM: &str = "application/octet-stream";
@@ -279,6 +282,30 @@ fn add_credential_routes(api: &mut RouteTable) {
     )
     .handler(tokens::identity)
     .returns::<CallerIdentity>(200);
+    api.add(
+        "GET /regency/login get_login_options",
+        "List the providers for logins from a terminal",
+    )
+    .handler(login::options)
+    .access(Login)
+    .returns::<LoginOptions>(200);
+    api.add(
+        "POST /regency/login log_in",
+        "Exchange the JWT of a provider for a token",
+    )
+    .handler(login::log_in)
+    .effect(Action)
+    .access(Login)
+    .example(json!({"jwt": "HEADER.CLAIMS.SIGNATURE"}))
+    .takes::<LoginRequest>()
+    .returns::<CreatedToken>(200);
+    api.add(
+        "DELETE /regency/login log_out",
+        "Revoke the caller's token from a login",
+    )
+    .handler(login::log_out)
+    .effect(Action)
+    .returns::<TokenStatus>(200);
     api.add("GET /regency/tokens list_tokens", "List tokens")
         .handler(tokens::list)
         .returns::<TokenList>(200);

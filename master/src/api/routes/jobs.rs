@@ -3,8 +3,8 @@
 //! Each route begins with `METHOD PATH ID`, where the id names its function in generated clients.
 
 use regency_api::jobs::{
-    Applied, AppliedJob, Backfill, Backfilled, JobList, JobStatus, Run, RunList, StartedRuns,
-    Stopped, Submission, Workflow,
+    Applied, AppliedJob, Backfill, Backfilled, JobList, JobStatus, PrunedJob, Run, RunList,
+    StartedRuns, Stopped, Submission, Workflow,
 };
 use regency_api::pools::{BudgetList, BudgetSettings, Pool, PoolList, PoolSettings};
 use regency_jobs::request::Request;
@@ -54,13 +54,20 @@ fn add_native_routes(api: &mut RouteTable) {
         "Batch jobs and their runs. A run may be named `latest`.",
     );
     api.add("GET /regency/jobs list_jobs", "List jobs")
-        .reads_jobs(|_, view| Ok(view.jobs()))
+        .reads_jobs(native::jobs)
+        .query::<String>("application", "Only those of this application.")
         .returns::<JobList>(200);
     api.add(
         "PUT|POST /regency/jobs apply_jobs",
         "Create or change jobs, all or none",
     )
-    .writes_jobs(|request| Ok(Request::Apply(request.json()?)))
+    .writes_jobs(
+        |request| match request.parameters.bool_or("force", false)? {
+            true => Ok(Request::TakeOver(request.json()?)),
+            false => Ok(Request::Apply(request.json()?)),
+        },
+    )
+    .query::<bool>("force", "Also replace jobs of another application.")
     .query::<bool>("dryRun", DRY_RUN)
     .query::<bool>("plan", PLAN)
     .takes::<Vec<JobSpec>>()
@@ -84,6 +91,17 @@ fn add_native_routes(api: &mut RouteTable) {
         .writes_jobs(RequestContext::job_removal)
         .query::<bool>("stopCurrentJobRuns", STOP_RUNS)
         .returns::<Stopped>(200);
+    api.add(
+        "POST /regency/jobs/{job}/prune prune_job",
+        "Remove a job of an application, unless it has unfinished runs",
+    )
+    .writes_jobs(|request| {
+        let PrunedJob { application } = request.typed_body()?;
+        Ok(Request::Prune(request.job_id()?, application))
+    })
+    .example(json!({"application": "site"}))
+    .takes::<PrunedJob>()
+    .returns::<Stopped>(200);
     api.add("POST /regency/jobs/{job}/stop stop_job", "Stop all runs")
         .writes_jobs(|request| Ok(Request::StopAll(request.job_id()?)))
         .returns::<Stopped>(200);

@@ -7,7 +7,7 @@ use regency_api::plan::{ChangePlan, VersionList};
 use regency_api::scaling::AutoscaleStatus;
 use regency_api::volumes::VolumeList;
 use regency_services::app::App;
-use regency_services::request::{Request, TaskSelection};
+use regency_services::request::{PrunedApps, Request, TaskSelection};
 use regency_services::view::bodies::{
     AppDefinition, AppGroup, AppStatus, AppTask, DeploymentResult, DeploymentStatus,
     DeploymentStep, QueueItem,
@@ -84,6 +84,27 @@ impl Route {
         self.query::<bool>("force", "Override deployments in progress.")
     }
 
+    fn accepts_if_version(&mut self) -> &mut Self {
+        self.query::<u32>(
+            "ifVersion",
+            "Refuse with 409 unless the app's newest version has this number; 0 for a new app.",
+        )
+    }
+
+    fn accepts_if_versions(&mut self) -> &mut Self {
+        self.query::<Vec<String>>(
+            "ifVersion",
+            "`APP=NUMBER`: refuse with 409 unless that app's newest version has this number.",
+        )
+    }
+
+    fn accepts_if_application(&mut self) -> &mut Self {
+        self.query::<String>(
+            "ifApplication",
+            "Refuse with 409 to change or remove an app of another application.",
+        )
+    }
+
     fn accepts_keep_traffic(&mut self) -> &mut Self {
         self.query::<bool>(
             "keepTraffic",
@@ -146,6 +167,7 @@ fn add_app_routes(api: &mut RouteTable) {
         .query::<String>("id", "A part of the id.")
         .query::<String>("cmd", "A part of the command.")
         .query::<String>("label", "A selector of labels.")
+        .query::<String>("application", "Only those of this application.")
         .returns_field::<Vec<AppStatus<'_>>>("apps");
     api.add("POST /v2/apps create_app", "Create an app")
         .writes(|request| Ok(Request::CreateApp(request.json()?)))
@@ -156,6 +178,8 @@ fn add_app_routes(api: &mut RouteTable) {
     api.add("PUT /v2/apps put_apps", "Create or change apps")
         .writes(|request| Ok(Request::UpdateApps(request.json()?, request.update_mode()?)))
         .takes::<Vec<App>>()
+        .accepts_if_versions()
+        .accepts_if_application()
         .starts_deployment()
         .accepts_partial_update();
     api.add("PATCH /v2/apps patch_apps", "Change apps")
@@ -185,10 +209,8 @@ fn add_app_routes(api: &mut RouteTable) {
         ))
     })
     .takes::<App>()
-    .query::<u32>(
-        "ifVersion",
-        "Refuse with 409 unless the app's newest version has this number; 0 for a new app.",
-    )
+    .accepts_if_version()
+    .accepts_if_application()
     .starts_deployment()
     .accepts_partial_update()
     .returns::<DeploymentResult<'_>>(201);
@@ -201,15 +223,26 @@ fn add_app_routes(api: &mut RouteTable) {
             ))
         })
         .takes::<App>()
+        .accepts_if_version()
         .starts_deployment();
     api.add("DELETE /v2/apps/{*app} delete_app", "Remove an app")
         .writes(|request| Ok(Request::DeleteApp(request.app_id()?)))
+        .accepts_if_version()
         .starts_deployment();
+    api.add(
+        "POST /regency/prune prune_apps",
+        "Remove apps of an application, and keep their volumes",
+    )
+    .writes(|request| Ok(Request::Prune(request.typed_body()?)))
+    .example(json!({"application": "site", "apps": ["{app}"]}))
+    .takes::<PrunedApps>()
+    .starts_deployment();
     api.add(
         "POST /v2/apps/{*app}/restart restart_app",
         "Replace all instances",
     )
     .writes(|request| Ok(Request::RestartApp(request.app_id()?)))
+    .accepts_if_version()
     .starts_deployment();
     api.add(
         "GET /v2/apps/{*app}/versions list_app_versions",
@@ -245,7 +278,7 @@ fn add_app_routes(api: &mut RouteTable) {
         "warnings",
         "Also return the traffic that it cuts off, and the labels without effect.",
     )
-    .query::<u32>("ifVersion", "Only if the newest version has this number.")
+    .accepts_if_version()
     .returns::<DeploymentResult<'_>>(200)
     .accepts_dry_run();
     api.add(
@@ -258,7 +291,7 @@ fn add_app_routes(api: &mut RouteTable) {
         "Only this app and those that wait for it, not its whole deployment.",
     )
     .query::<bool>("warnings", "Also name the apps that are spared.")
-    .query::<u32>("ifVersion", "Only if the newest version has this number.")
+    .accepts_if_version()
     .returns::<DeploymentResult<'_>>(200)
     .accepts_dry_run();
     api.add(
@@ -336,6 +369,8 @@ fn add_group_routes(api: &mut RouteTable) {
         .matches_ambiguous_ids()
         .example(json!({"scaleBy": 2}))
         .takes::<Group>()
+        .accepts_if_versions()
+        .accepts_if_application()
         .starts_deployment();
         api.add(
             &format!("DELETE {path} delete_{name}"),

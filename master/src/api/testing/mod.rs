@@ -190,6 +190,7 @@ impl TestMaster {
             http: regency_http::Http::default(),
             tls: regency_tls::Tls::default(),
             access,
+            providers: Default::default(),
         });
         let applied = consensus.state().get();
         let limits = EventLimits {

@@ -187,7 +187,7 @@ impl WorkloadMaster {
         let first = self
             .ok(
                 "PUT /v2/apps/site/web",
-                json!({"cmd": "first", "cpus": 0.1}),
+                json!({"cmd": "first", "cpus": 0.1, "application": "site"}),
             )
             .await;
         let second = self
@@ -208,6 +208,11 @@ impl WorkloadMaster {
         self.ok("PUT /regency/jobs/paused", paused).await;
         self.ok("POST /regency/jobs/paused/pause", Value::Null)
             .await;
+        self.ok(
+            "PUT /regency/jobs/left",
+            json!({"run": run, "application": "site"}),
+        )
+        .await;
         let started = self.ok("POST /regency/runs", jobs).await;
         self.ok("POST /regency/jobs/dump/stop", Value::Null).await;
         let task = self.run_engines().await;
@@ -237,6 +242,7 @@ impl WorkloadMaster {
             ("{group}", "site"),
             ("jobs/{job}/resume", "jobs/paused/resume"),
             ("jobs/{job}/give-up", "jobs/paused/give-up"),
+            ("jobs/{job}/prune", "jobs/left/prune"),
             ("{job}", "backup"),
             ("{schedule}", "leap-day"),
             ("{name}", "batch"),

@@ -3,7 +3,7 @@
 use regency_api::jobs::{Run, RunState};
 use regency_jobs::request::Request as JobRequest;
 use regency_services::request::{
-    Context, KillMode, Request, RollbackScope, TaskSelection, UpdateMode,
+    Context, KillMode, PrunedApps, Request, RollbackScope, TaskSelection, UpdateMode,
 };
 use regency_state::model::Task;
 use regency_workload::Unrestricted;
@@ -20,6 +20,11 @@ use crate::cluster::id;
 use crate::job_engine::{self, Principal, job_id};
 use crate::jobs::submission;
 use crate::service_engine;
+
+/// The application of all apps.
+const APPLICATION: &str = "shop";
+/// The user who removes apps by pruning.
+const PIPELINE: &str = "bob";
 
 impl World {
     /// `None` if the step has no object, or is refused.
@@ -115,6 +120,16 @@ impl World {
                 )?;
                 self.emit(Event::Ordered(Order::Define(*name)));
             }
+            // The volumes stay, as when a group leaves an app out.
+            AppStep::Remove(name) if user == PIPELINE && self.wanted(*name).is_some() => {
+                self.log(format_args!("{user}: regency apply --prune without {name}"));
+                let pruned = PrunedApps {
+                    application: APPLICATION.to_owned(),
+                    apps: vec![name.id().clone()],
+                };
+                self.request(user, &Request::Prune(pruned), "an app is pruned")?;
+                self.emit(Event::Ordered(Order::Define(*name)));
+            }
             AppStep::Remove(name) => {
                 self.log(format_args!("{user}: regency service remove {name}"));
                 self.request(
@@ -193,6 +208,7 @@ impl World {
             .extend(migrations.map(|it| (it.release.to_string(), Workload::Job(it))));
         let definition = |app: &AppSpec| {
             let mut json = app.json();
+            json["application"] = APPLICATION.into();
             if self.profile == Profile::Lasting {
                 let is_delay =
                     |name: &str| name.starts_with("backoff") || name == "maxLaunchDelaySeconds";

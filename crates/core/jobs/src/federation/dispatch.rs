@@ -37,6 +37,8 @@ struct PeerMemory {
     unanswered_since: Option<ClusterTime>,
     /// Whether the peer knows that no placement is open.
     knows_all_placements_ended: bool,
+    /// Whether its last response said so. A peer of an earlier release refuses a request with a hold.
+    takes_holds: bool,
     /// The last result for each class of runs.
     probes: BTreeMap<ClassDigest, ProbeResult>,
 }
@@ -66,7 +68,7 @@ impl Dispatcher {
     pub fn prepare(&mut self, view: &View<'_>, home: &str, peer: &str) -> Option<Exchange> {
         let memory = self.peers.entry(peer.to_owned()).or_default();
         let last_probe_time = |class: ClassDigest| Some(memory.probes.get(&class)?.at);
-        let exchange = Exchange::new(view, home, peer, last_probe_time);
+        let exchange = Exchange::new(view, home, peer, memory.takes_holds, last_probe_time);
         // Results are kept only for the classes that still have waiting runs.
         memory.probes = exchange
             .candidates
@@ -97,14 +99,15 @@ impl Dispatcher {
         result: Result<PeerResponse, ExchangeError>,
         now: ClusterTime,
     ) -> Result<PeerResponse, ExchangeError> {
-        let response = result?;
         let request = &exchange.request;
+        let memory = self.peers.entry(request.peer.clone()).or_default();
+        memory.takes_holds = result.as_ref().is_ok_and(|it| it.takes_holds);
+        let response = result?;
         if response.probe_answers.len() != request.probes.len()
             || response.highest_seen_number > NUMBER_MAX
         {
             return Err(ExchangeError::Mismatch);
         }
-        let memory = self.peers.entry(request.peer.clone()).or_default();
         memory.unanswered_since = None;
         // `orders` lists all open placements, so an empty list tells the peer that none is left.
         memory.knows_all_placements_ended = request.orders.is_empty();

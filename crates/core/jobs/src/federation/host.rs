@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_CLUSTERS};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_CLUSTERS, FEATURE_LEVEL_DELIVERY};
 use regency_workload::Error;
 use regency_workload::pattern::PatternBudget;
 
@@ -83,6 +83,7 @@ impl GuestHost<'_> {
             highest_seen_number: session.inbox.highest_seen_number,
             reports,
             probe_answers: session.answer_probes(request),
+            takes_holds: catalog.state.feature_level() >= FEATURE_LEVEL_DELIVERY,
         };
         inboxes.store(session.inbox, &mut session.planner.draft);
         Ok((response, session.planner.into_writes()))

@@ -49,6 +49,9 @@ pub(super) struct PlacementOrder {
     pub(super) action: OrderAction,
     /// The revision of the last report that the home has committed.
     pub(super) revision: Option<u64>,
+    /// Whether the run must start no further attempt. Absent, which changes nothing, unless the peer takes holds.
+    #[serde(rename = "held", default, skip_serializing_if = "Option::is_none")]
+    pub(super) is_held: Option<bool>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -104,6 +107,9 @@ pub struct PeerResponse {
     /// One for each probe.
     #[serde(rename = "room")]
     pub(super) probe_answers: Vec<ProbeAnswer>,
+    /// Whether all its masters know the field `held` of an order.
+    #[serde(default)]
+    pub(super) takes_holds: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

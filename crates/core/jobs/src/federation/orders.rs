@@ -41,6 +41,7 @@ impl Exchange {
         view: &View<'_>,
         home: &str,
         peer: &str,
+        takes_holds: bool,
         last_probe: impl Fn(ClassDigest) -> Option<ClusterTime>,
     ) -> Self {
         let catalog = view.catalog;
@@ -64,7 +65,7 @@ impl Exchange {
             request,
             ..Self::default()
         };
-        exchange.add_orders(catalog, peer, view.reader.now);
+        exchange.add_orders(view, peer, takes_holds);
         exchange.add_probes(catalog, candidates(view, peer), last_probe);
         exchange
     }
@@ -102,7 +103,10 @@ impl Exchange {
 
     /// Adds an order for each run in the peer: to stop it, to give it back (`Recall`) because it has
     /// not started in time, to start it, or else only to report its state.
-    fn add_orders(&mut self, catalog: &Catalog, peer: &str, now: ClusterTime) {
+    ///
+    /// A run whose author has lost the rights at home is recalled if it has not started, and otherwise held.
+    fn add_orders(&mut self, view: &View<'_>, peer: &str, takes_holds: bool) {
+        let catalog = view.catalog;
         // Placements from before a restore of either cluster have another `pair`, and get no orders.
         let mut open: Vec<_> = catalog
             .placed_runs(peer)
@@ -115,9 +119,11 @@ impl Exchange {
             // digest of the peer's last report. Each order returns it, so that the peer does not repeat an unchanged
             // report.
             let has_peer_reported = placement.revision.is_some() || placement.is_lost;
+            let is_held = view.is_held_in_peer(run);
+            let is_late = view.reader.now.since(placement.since) >= START_TIMEOUT;
             let action = if run.stop_request.is_some() {
                 OrderAction::Stop
-            } else if run.started.is_none() && now.since(placement.since) >= START_TIMEOUT {
+            } else if run.started.is_none() && (is_late || is_held) {
                 OrderAction::Recall
             } else if !has_peer_reported {
                 // If this request is full, a later one carries the start.
@@ -131,6 +137,7 @@ impl Exchange {
                 PlacementOrder {
                     action,
                     revision: placement.revision,
+                    is_held: takes_holds.then_some(is_held),
                 },
             );
         }
@@ -168,6 +175,7 @@ impl Exchange {
         }
         let mut job = definition.job.clone();
         // The home alone decides when and where the job runs.
+        job.application = None;
         job.schedules.clear();
         job.dependencies.clear();
         job.run.clusters.clear();

@@ -178,7 +178,7 @@ impl<'a> RequestSession<'a> {
                 ));
             }
             OrderAction::Stop => self.stop(run, Outcome::Stopped, "its home requested it"),
-            _ => {}
+            _ => self.set_hold(run, order.is_held),
         }
         // Even a stopped guest stays open until the home has recorded its end. The number is normally in the set
         // already, unless the inbox was removed.
@@ -186,6 +186,18 @@ impl<'a> RequestSession<'a> {
         guest_report::progress(&self.view, run)
             .filter(|it| Some(it.revision) != order.revision)
             .map(PlacementReport::Progress)
+    }
+
+    fn set_hold(&mut self, stored: &Run, is_held: Option<bool>) {
+        if let Some(is_held_by_home) = is_held
+            && is_held_by_home != stored.is_held_by_home
+            && stored.end.is_none()
+        {
+            self.planner.draft.put_run(Run {
+                is_held_by_home,
+                ..stored.clone()
+            });
+        }
     }
 
     /// Closes a placement and stops its guest. From this entry on, the number launches nothing.

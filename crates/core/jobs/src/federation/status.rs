@@ -58,6 +58,12 @@ impl View<'_> {
             .is_allowed_to(definition.author.as_deref(), &definition.run_as())
     }
 
+    /// Whether a placed run must start no further attempt, as it would start none at home.
+    pub(super) fn is_held_in_peer(&self, run: &Run) -> bool {
+        let definition = self.catalog.definition_of(run);
+        definition.is_some_and(|it| !self.may_send_to_peer(it))
+    }
+
     /// The reason why a placed run cannot advance until an operator acts or the peer returns.
     pub(crate) fn blocked_in_peer_reason(
         &self,
@@ -70,11 +76,20 @@ impl View<'_> {
                 "it is unknown in {peer}: {cause}; it may be running or done. 'regency job give-up {} {}' takes it back, so that it may run twice",
                 run.key.job, run.key.id
             )),
-            None => placement
-                .obstacle
-                .as_ref()
-                .map(|it| format!("in {peer}: {it}")),
+            None => self.hold_reason(run, placement).or_else(|| {
+                let obstacle = placement.obstacle.as_ref()?;
+                Some(format!("in {peer}: {obstacle}"))
+            }),
         }
+    }
+
+    fn hold_reason(&self, run: &Run, placement: &Placement) -> Option<String> {
+        let has_further_attempts =
+            run.stop_request.is_none() && run.pending.len() > placement.n_running;
+        if !has_further_attempts || !self.is_held_in_peer(run) {
+            return None;
+        }
+        self.launch_obstacle(run, self.catalog.definition_of(run)?)
     }
 
     /// Each cluster's reason, if no cluster that the job lists would start the run even with free

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use regency_api::jobs::{Applied, AppliedJob, Stopped};
 use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::Error;
+use regency_workload::application::check_member;
 use regency_workload::stable_ports::{PortTable, role_of_missing_app};
 use serde_json::Value;
 
@@ -182,6 +183,19 @@ impl RequestPlanner<'_> {
             "created"
         };
         self.applied_job(job, change)
+    }
+
+    pub(super) fn prune(
+        &mut self,
+        id: &JobId,
+        application: &str,
+    ) -> Result<ResponseSubject, Error> {
+        if self.catalog.definition(id).is_some() {
+            let owner = self.stoppable_job(id)?.job.application.as_deref();
+            check_member(id, owner, application)?;
+        }
+        let stop_runs = false;
+        self.remove(id, stop_runs)
     }
 
     pub(super) fn remove(&mut self, id: &JobId, stop_runs: bool) -> Result<ResponseSubject, Error> {

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use regency_workload::Error;
+use regency_workload::application::check_owner;
 use regency_workload::pattern::PatternBudget;
 
 use super::RequestPlanner;
@@ -51,6 +52,10 @@ impl RequestPlanner<'_> {
         let before = self.catalog.definition(&job.id);
         if let Some(stored) = before {
             self.authorize_replacing(stored)?;
+            if !self.takes_over {
+                let owner = stored.job.application.as_deref();
+                check_owner(&job.id, owner, job.application.as_deref())?;
+            }
         }
         spec::validate(job, before.map(|it| &it.job), self.cx.wall)?;
         rights.authorize(Some(&job.run.run_as()))?;
@@ -76,6 +81,13 @@ impl RequestPlanner<'_> {
             Error::require_level(
                 "'files'",
                 regency_state::FEATURE_LEVEL_APPLICATIONS,
+                self.cx.state.feature_level(),
+            )?;
+        }
+        if job.application.is_some() {
+            Error::require_level(
+                "'application'",
+                regency_state::FEATURE_LEVEL_DELIVERY,
                 self.cx.state.feature_level(),
             )?;
         }

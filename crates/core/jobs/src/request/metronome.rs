@@ -160,6 +160,12 @@ fn with_stored_fields(body: &Value, id: &JobId, before: &JobSpec) -> Result<Valu
     fields
         .entry("dependencies")
         .or_insert_with(|| json!(before.dependencies));
+    // Null removes it, and `object` has left that out.
+    if let Some(application) = &before.application
+        && body.get("application").is_none()
+    {
+        fields.insert("application".to_owned(), json!(application));
+    }
     if let Some(Value::Object(run)) = fields.get_mut("run") {
         for field in ADDED_RUN_FIELDS
             .iter()

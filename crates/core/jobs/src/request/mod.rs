@@ -41,6 +41,8 @@ use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
 pub enum Request {
     /// Creates or replaces one job, or each job of a list.
     Apply(Value),
+    /// Like `Apply`, also for jobs of another application.
+    TakeOver(Value),
     /// Like `Apply`, and starts a run of each job.
     ApplyAndStart(Value),
     /// Creates a job that must not exist.
@@ -62,6 +64,8 @@ pub enum Request {
         /// Whether unfinished runs are stopped; otherwise they prevent the removal.
         stop_runs: bool,
     },
+    /// Removes a job without unfinished runs, if it belongs to this application.
+    Prune(JobId, String),
     /// Pauses the schedules of a job.
     Pause(JobId),
     /// Resumes the schedules of a job from now.
@@ -149,6 +153,8 @@ pub(crate) struct RequestPlanner<'a> {
     pub(crate) draft: Draft<'a>,
     /// The digest by which a repetition is recognized; `None` without an idempotency key.
     digest: Option<String>,
+    /// Whether it may replace the jobs of another application.
+    takes_over: bool,
     /// The jobs of the request, as they will be stored.
     pub(crate) definitions: Vec<Arc<Definition>>,
     /// The stable ports. Read only once a job of the request has upstreams, the apps that it calls through such ports.
@@ -169,8 +175,9 @@ impl Request {
         if let Self::Submit(job, _) | Self::Retry(job, _) = self {
             refuse_reserved(job)?;
         }
+        planner.takes_over = matches!(self, Self::TakeOver(_));
         let subject = match self {
-            Self::Apply(body) => planner.apply(body),
+            Self::Apply(body) | Self::TakeOver(body) => planner.apply(body),
             Self::ApplyAndStart(body) => planner.apply_and_start(body),
             Self::Create(body) => planner.create(body),
             Self::Update(job, body) => planner.update(job, body, MissingSchedules::Keep),
@@ -179,6 +186,7 @@ impl Request {
             Self::UpdateSchedule(job, id, body) => planner.update_schedule(job, id, Some(body)),
             Self::RemoveSchedule(job, id) => planner.update_schedule(job, id, None),
             Self::Remove { job, stop_runs } => planner.remove(job, *stop_runs),
+            Self::Prune(job, application) => planner.prune(job, application),
             Self::Pause(job) => planner.pause(job),
             Self::Resume(job) => planner.resume(job),
             Self::Backfill(job, backfill) => planner.backfill(job, backfill),
@@ -203,7 +211,7 @@ impl Request {
     #[must_use]
     pub fn audit_action(&self) -> Option<&'static str> {
         Some(match self {
-            Self::Apply(_) => "apply_job",
+            Self::Apply(_) | Self::TakeOver(_) => "apply_job",
             Self::ApplyAndStart(_) => "start_jobs",
             Self::Create(_) => "create_job",
             Self::Update(..) | Self::UpdateScheduled(..) => "update_job",
@@ -211,6 +219,7 @@ impl Request {
             Self::UpdateSchedule(..) => "update_schedule",
             Self::RemoveSchedule(..) => "remove_schedule",
             Self::Remove { .. } => "remove_job",
+            Self::Prune(..) => "prune_job",
             Self::Pause(_) => "pause_job",
             Self::Resume(_) => "resume_job",
             Self::Backfill(..) => "backfill_job",
@@ -229,6 +238,7 @@ impl Request {
     pub fn job(&self) -> Option<&JobId> {
         match self {
             Self::Apply(_)
+            | Self::TakeOver(_)
             | Self::ApplyAndStart(_)
             | Self::Create(_)
             | Self::SetBudget(..)
@@ -239,6 +249,7 @@ impl Request {
             | Self::UpdateSchedule(job, ..)
             | Self::RemoveSchedule(job, _)
             | Self::Remove { job, .. }
+            | Self::Prune(job, _)
             | Self::Pause(job)
             | Self::Resume(job)
             | Self::Backfill(job, _)
@@ -255,6 +266,7 @@ impl Request {
     fn content(&self) -> Value {
         let rest = match self {
             Self::Apply(body)
+            | Self::TakeOver(body)
             | Self::ApplyAndStart(body)
             | Self::Create(body)
             | Self::Update(_, body)
@@ -262,6 +274,7 @@ impl Request {
             | Self::CreateSchedule(_, body) => body.clone(),
             Self::UpdateSchedule(_, id, body) => json!([id, body]),
             Self::RemoveSchedule(_, id) => json!(id),
+            Self::Prune(_, application) => json!(application),
             Self::Remove { .. } | Self::StopAll(_) | Self::Pause(_) | Self::Resume(_) => {
                 Value::Null
             }
@@ -292,6 +305,7 @@ impl<'a> RequestPlanner<'a> {
             catalog,
             definitions: Vec::new(),
             ports: None,
+            takes_over: false,
             draft: Draft::new(catalog, state),
             digest,
         }

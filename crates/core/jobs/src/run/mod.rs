@@ -155,6 +155,9 @@ pub(crate) struct Run {
     /// Set if a peer cluster has placed it here.
     #[serde(rename = "guest_of", skip_serializing_if = "is_default")]
     pub(crate) guest_placement: Option<PlacementId>,
+    /// Whether that cluster lets it start no further attempt.
+    #[serde(rename = "held", skip_serializing_if = "is_default")]
+    pub(crate) is_held_by_home: bool,
 }
 
 /// The submission or due time that created the runs of a workflow.

@@ -26,8 +26,8 @@ const DRAINED_ATTEMPT_BYTES: usize = 280 + DRAINED_MESSAGE.len();
 const FAILED_LAUNCHES_BYTES: usize = 100;
 /// One index that waits for the start time of its next attempt.
 const RETRY_BYTES: usize = 60;
-/// The id under which another cluster has placed the run in this one.
-const PLACEMENT_ID_BYTES: usize = 180;
+/// The id under which another cluster has placed the run in this one, and that cluster's hold.
+const PLACEMENT_ID_BYTES: usize = 200;
 /// The times that a run records for a deadline, or for the limit of its restarts.
 const TIME_LIMIT_BYTES: usize = 60;
 /// One index in the list of pending or failed indexes.

@@ -43,6 +43,9 @@ const GRACE_SECONDS: u32 = 3;
 pub struct JobSpec {
     /// Its id.
     pub id: JobId,
+    /// The application that it belongs to. No other one changes or prunes it without force.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) application: Option<String>,
     /// Text for people.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) description: Option<String>,

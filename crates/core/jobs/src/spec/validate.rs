@@ -29,6 +29,7 @@ const BACKOFF_FACTOR_MAX: f64 = YEAR_SECONDS;
 pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> Result<(), Error> {
     check_run_section(job, before).map_err(|error| error.with_path_prefix("/run"))?;
     let mut violations = Violations::default();
+    regency_workload::application::validate(job.application.as_deref(), &mut violations);
     check_schedules(job, before, now, &mut violations);
     if job.run.remove_after_seconds.is_some() && !job.schedules.is_empty() {
         violations.add(

@@ -80,6 +80,7 @@ impl View<'_> {
         let stored = self.catalog.jobs.get(&job.id);
         JobSummary {
             id: job.id.to_string(),
+            application: job.application.clone(),
             dependencies: job
                 .dependencies
                 .iter()

@@ -54,6 +54,9 @@ impl View<'_> {
             Some(Blocker::AgentsAwaited) => {
                 Some("waits until the agents have reported to the restored cluster".to_owned())
             }
+            Some(Blocker::Home) => Some(
+                "its home cluster holds it, since its author has lost the rights there".to_owned(),
+            ),
             // These two need an operator, so `blocked_reason` reports them.
             Some(Blocker::Held | Blocker::Orphan(_)) => None,
             // No peer has the run yet, so `Peer` only means that one is tried before this cluster.

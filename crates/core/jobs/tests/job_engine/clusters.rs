@@ -3,6 +3,7 @@
 use regency_jobs::federation::{ClusterNames, Dispatcher, GuestHost};
 use regency_scripted::job_engine::{Principal, reader};
 use regency_state::DocumentWrite;
+use regency_workload::{Denial, RunAs};
 
 use super::*;
 
@@ -11,6 +12,28 @@ struct Peers {
     east: Jobs,
     west: Jobs,
     dispatcher: Dispatcher,
+    rights_at_home: AuthorRights,
+}
+
+/// ACLs that let the authors of all jobs run them, or none.
+struct AuthorRights(bool);
+
+impl Rights for AuthorRights {
+    fn principal(&self) -> Option<&str> {
+        None
+    }
+
+    fn may_view(&self, _: Option<&RunAs>) -> bool {
+        true
+    }
+
+    fn is_allowed_to(&self, _: Option<&str>, _: &RunAs) -> bool {
+        self.0
+    }
+
+    fn authorize(&self, _: Option<&RunAs>) -> Result<(), Denial> {
+        Ok(())
+    }
 }
 
 fn with_context<T>(jobs: &Jobs, name: &str, plan: impl FnOnce(Context<'_>) -> T) -> T {
@@ -35,11 +58,12 @@ fn write(jobs: &mut Jobs, writes: Vec<DocumentWrite>) {
 impl Peers {
     /// So many runs of a job with four cpus wait in east.
     fn new(clusters: &[&str], n_runs: usize) -> Self {
+        Self::with_job(json!({"cpus": 4, "clusters": clusters}), n_runs)
+    }
+
+    fn with_job(run: Value, n_runs: usize) -> Self {
         let mut east = Jobs::new(&[]);
-        let request = Request::Apply(json!([
-            job("work", json!({"cpus": 4, "clusters": clusters})),
-            child("next", &["work"])
-        ]));
+        let request = Request::Apply(json!([job("work", run), child("next", &["work"])]));
         let plan = with_context(&east, "east", |cx| request.plan(&east.catalog, cx)).unwrap();
         write(&mut east, plan.writes);
         for _ in 0..n_runs {
@@ -49,6 +73,7 @@ impl Peers {
             east,
             west: Jobs::new(&[]),
             dispatcher: Dispatcher::default(),
+            rights_at_home: AuthorRights(true),
         }
     }
 
@@ -63,8 +88,10 @@ impl Peers {
                 east,
                 west,
                 dispatcher,
+                rights_at_home,
             } = self;
-            if let Some(exchange) = dispatcher.prepare(&east.view(), "east", "west") {
+            let at_home = view(&east.catalog, &east.cluster.state, rights_at_home);
+            if let Some(exchange) = dispatcher.prepare(&at_home, "east", "west") {
                 let request = serde_json::from_value(transmit(json!(exchange.request))).unwrap();
                 let answer = with_context(west, "west", |cx| {
                     let host = GuestHost {
@@ -296,5 +323,39 @@ fn a_stop_is_a_problem_at_home_only_if_the_peer_has_ordered_it() {
         assert_eq!(peers.east.states("work"), [RunState::Stopped]);
         let runbooks = super::schedules::runbooks(&peers.east);
         assert_eq!(runbooks == ["job-failed"], is_by_peer, "{runbooks:?}");
+    }
+}
+
+#[test]
+fn an_array_starts_no_index_in_the_peer_while_its_author_lacks_the_rights_at_home() {
+    let mut peers = Peers::with_job(
+        json!({"count": 3, "parallelism": 1, "clusters": ["west"]}),
+        1,
+    );
+    peers.exchange(|_| {});
+    peers.rights_at_home.0 = false;
+    peers.exchange(|_| {});
+    assert!(peers.west.tasks()[0].kill.is_none());
+    peers.west.exit(0);
+    // A new leader does not know yet that the peer takes holds.
+    peers.dispatcher = Dispatcher::default();
+    peers.exchange(|_| {});
+    assert_eq!(peers.west.running(), [""; 0]);
+
+    peers.rights_at_home.0 = true;
+    peers.exchange(|_| {});
+    assert_eq!(peers.west.running().len(), 1);
+}
+
+#[test]
+fn a_peer_of_an_earlier_release_is_sent_no_hold() {
+    let mut peers = Peers::new(&["west"], 1);
+    for is_allowed in [true, false] {
+        peers.rights_at_home.0 = is_allowed;
+        peers.exchange(|message| {
+            message.as_object_mut().unwrap().remove("takes_holds");
+            assert_eq!(message.pointer("/orders/1/held"), None);
+        });
+        assert_eq!(peers.east.states("work"), [RunState::Running]);
     }
 }

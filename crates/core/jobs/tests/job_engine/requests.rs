@@ -135,3 +135,34 @@ fn a_script_that_linux_would_not_start_is_refused() {
     let refusal = Jobs::new(&[]).request(&Request::Apply(script)).unwrap_err();
     assert!(format!("{refusal:?}").contains("Linux takes 131071"));
 }
+
+#[test]
+fn only_its_application_changes_or_prunes_a_job() {
+    let member_of = |application: Value| {
+        let mut body = job("a", json!({}));
+        body["application"] = application;
+        body
+    };
+    let prune = |application: &str| Request::Prune(job_id("a"), application.to_owned());
+    let mut jobs = Jobs::new(&[member_of("shop".into())]);
+    for refused in [Request::Apply(member_of("bank".into())), prune("bank")] {
+        let result = jobs.request(&refused);
+        assert!(matches!(result, Err(Error::Conflict(_))), "{result:?}");
+    }
+    jobs.request(&Request::TakeOver(member_of("bank".into())))
+        .unwrap();
+    jobs.request(&Request::Update(job_id("a"), job("a", json!({"cpus": 2}))))
+        .unwrap();
+    assert_eq!(
+        jobs.status("a").summary.application.as_deref(),
+        Some("bank")
+    );
+
+    jobs.submit("a");
+    jobs.settle();
+    assert!(jobs.request(&prune("bank")).is_err());
+    jobs.exit(0);
+    jobs.settle();
+    jobs.request(&prune("bank")).unwrap();
+    assert!(jobs.view().jobs().jobs.is_empty());
+}

@@ -1,8 +1,8 @@
 //! The one table of the fields of an app that Marathon lacks. Marathon's clients are shown none of them.
 
 use regency_state::{
-    FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_DISCOVERY,
-    FEATURE_LEVEL_ROLLOUTS,
+    FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_DELIVERY,
+    FEATURE_LEVEL_DISCOVERY, FEATURE_LEVEL_ROLLOUTS,
 };
 
 use super::App;
@@ -58,7 +58,7 @@ impl AddedField {
 }
 
 /// All of them.
-pub static ADDED_FIELDS: [AddedField; 10] = [
+pub static ADDED_FIELDS: [AddedField; 11] = [
     AddedField::new("autoscale", FEATURE_LEVEL_AUTOSCALING, |app| {
         app.autoscale.is_some()
     })
@@ -93,6 +93,10 @@ pub static ADDED_FIELDS: [AddedField; 10] = [
     })
     .without_restart(|app| app.canary = None),
     AddedField::new("expand", FEATURE_LEVEL_ROLLOUTS, |app| app.expand).inherited(),
+    AddedField::new("application", FEATURE_LEVEL_DELIVERY, |app| {
+        app.application.is_some()
+    })
+    .without_restart(|app| app.application = None),
 ];
 
 /// The fields that an update keeps if it omits them.
@@ -161,7 +165,7 @@ mod tests {
         let samples = json!({
             "autoscale": {"min": 1, "max": 2}, "upstreams": {"DB": "/db"}, "shutdownDelaySeconds": 1,
             "files": [{"path": "a", "text": ""}], "init": member, "sidecars": member, "beforeDeploy": {"cmd": "true"},
-            "everyAgent": true, "canary": {}, "expand": true,
+            "everyAgent": true, "canary": {}, "expand": true, "application": "shop",
         });
         for field in &ADDED_FIELDS {
             let app: App =

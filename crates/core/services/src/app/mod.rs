@@ -61,6 +61,9 @@ pub const ROLLBACK_AFTER_LABEL: &str = "REGENCY_ROLLBACK_AFTER_SECONDS";
 pub struct App {
     /// Its path.
     pub id: PathId,
+    /// The application that it belongs to. No other one changes or prunes it without force.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
     /// A command for the shell.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cmd: Option<String>,
@@ -178,6 +181,7 @@ impl Default for App {
     fn default() -> Self {
         Self {
             id: PathId::root(),
+            application: None,
             cmd: None,
             args: Vec::new(),
             user: None,

@@ -14,6 +14,7 @@ use crate::{Error, task_info};
 
 /// Adds the invalid fields of an app to `violations`.
 pub(super) fn app(app: &App, violations: &mut Violations) {
+    regency_workload::application::validate(app.application.as_deref(), violations);
     check_command(app, violations);
     check_environment(app, violations);
     check_reserved_labels(app, violations);

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use regency_workload::application::check_owner;
 use regency_workload::json::deserialize_with_path;
 use regency_workload::pattern::PatternBudget;
 use serde_json::{Map, Value};
@@ -104,6 +105,10 @@ impl<'a> Draft<'a> {
             &app::with_non_marathon_fields(body, self.catalog.definition(id).map(|it| &it.app));
         let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
         refuse_ignored_count(&app, base, &fields)?;
+        if !self.context.force {
+            let owner = self.catalog.application_of(id);
+            check_owner(id, owner, app.application.as_deref())?;
+        }
 
         // After a restore from a backup, the stored definition may be outdated. The user confirms the app by sending
         // its complete definition; a partial update does not count, since it would keep outdated fields. To find out

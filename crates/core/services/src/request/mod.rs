@@ -14,6 +14,7 @@ mod dependencies;
 mod dependents;
 mod discovery;
 mod draft;
+mod expectations;
 mod group_rights;
 mod groups;
 mod kills;
@@ -35,6 +36,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use self::draft::Draft;
+pub use self::removal::PrunedApps;
 use self::retry::is_retry_of;
 use crate::app::Defaults;
 use crate::{Catalog, Deployment, Error, PathId, Rights};
@@ -54,6 +56,8 @@ pub enum Request {
     Promote(PathId),
     /// Stops an app and destroys its volumes, or stops the orphaned instances of this id.
     DeleteApp(PathId),
+    /// Deletes apps that have left their application, and keeps their volumes.
+    Prune(PrunedApps),
     /// Destroys the idle volume with this name, or forgets a lost one.
     DestroyVolume(String),
     /// Kills tasks.
@@ -159,30 +163,6 @@ impl Request {
         self.plan_with_reason(catalog, context, None)
     }
 
-    /// Checks the parameter `ifVersion`.
-    ///
-    /// # Errors
-    /// Unless the request changes one app whose newest version has the number `expected`. An app that does not exist
-    /// has the number 0.
-    pub fn check_version(&self, catalog: &Catalog, expected: &str) -> Result<(), Error> {
-        let invalid = || {
-            Error::invalid(
-                "ifVersion",
-                format!("got '{expected:.20}', expected a number, in a change of one app"),
-            )
-        };
-        let (Self::UpdateApp(id, ..) | Self::Promote(id) | Self::RollBackApp(id, _)) = self else {
-            return Err(invalid());
-        };
-        let expected: u32 = expected.parse().map_err(|_| invalid())?;
-        match catalog.version_number(id) {
-            actual if actual == expected => Ok(()),
-            actual => Err(Error::Conflict(format!(
-                "{id} is at v{actual}, not v{expected}; plan the change again"
-            ))),
-        }
-    }
-
     /// Like `plan`. An automatic rollback gives a `rollback_reason`, which is stored with the versions that it
     /// restores.
     pub(crate) fn plan_with_reason(
@@ -213,6 +193,7 @@ impl Request {
             Self::RestartApp(id) => draft.restart_app(id),
             Self::Promote(id) => draft.promote(id),
             Self::DeleteApp(id) => draft.delete_app(id),
+            Self::Prune(pruned) => draft.prune(pruned),
             Self::DestroyVolume(name) => draft.destroy_volume(name),
             Self::Kill(tasks, mode) => draft.kill(tasks, *mode),
             Self::CreateGroup(id, body) => draft.create_group(id, body),

@@ -1,4 +1,4 @@
-//! The requests that delete an app or destroy a volume.
+//! The requests that delete or prune apps, or destroy a volume.
 //!
 //! The leader collects the changes of one request in a `Draft`, and then stores them together with a deployment that
 //! carries them out.
@@ -9,13 +9,39 @@
 use regency_api::short_id;
 use regency_api::volumes::VolumeState;
 use regency_types::TaskId;
+use regency_workload::application::check_member;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use super::Draft;
 use crate::instance::task_id;
 use crate::revision::Deletion;
 use crate::{Error, PathId, view};
 
+/// Apps that the files of their application no longer define.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PrunedApps {
+    /// The application to which all of them must still belong.
+    pub application: String,
+    /// Their ids. One that no longer exists is skipped.
+    pub apps: Vec<PathId>,
+}
+
 impl Draft<'_> {
+    pub(super) fn prune(&mut self, pruned: &PrunedApps) -> Result<(), Error> {
+        let catalog = self.catalog;
+        for id in pruned
+            .apps
+            .iter()
+            .filter(|id| catalog.definition(id).is_some())
+        {
+            self.delete(id)?;
+            check_member(id, catalog.application_of(id), &pruned.application)?;
+        }
+        Ok(())
+    }
+
     /// Deletes an app with its volumes.
     pub(super) fn delete_app(&mut self, id: &PathId) -> Result<(), Error> {
         if let Err(unknown_app) = self.catalog.app(id, self.context.rights) {

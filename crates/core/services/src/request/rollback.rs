@@ -177,6 +177,10 @@ impl<'a> Draft<'a> {
         let id = &earlier.app.id;
         let config = self.config_to_return_to(earlier);
         let mut app = earlier.app.clone();
+        // The owner is no part of a release.
+        if let Some(newest) = self.catalog.definition(id) {
+            app.application.clone_from(&newest.app.application);
+        }
         if let Some(instances) = self.count_during_paused_upgrade_from(earlier)
             && !app.is_single_instance()
         {

@@ -56,6 +56,8 @@ pub struct Filter {
     pub cmd: Option<String>,
     /// The selector that the apps' labels must match.
     pub labels: LabelSelector,
+    /// The application that they belong to.
+    pub application: Option<String>,
 }
 
 impl Filter {
@@ -70,6 +72,7 @@ impl Filter {
             && has(app.id.as_str(), &self.id)
             && has(app.cmd.as_deref().unwrap_or_default(), &self.cmd)
             && self.labels.matches(&app.labels)
+            && (self.application.is_none() || self.application == app.application)
     }
 }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod applications;
 mod autoscale;
 mod bad_versions;
 mod deployments;

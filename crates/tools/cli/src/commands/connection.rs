@@ -11,6 +11,8 @@ use regency_runtime::{address, text};
 use regency_tls::{Files, KeyFiles, Mode, Tls};
 use serde_json::Value;
 
+use super::saved_login::SavedLogin;
+
 const HEADING: &str = "TLS and authentication";
 
 /// TLS files and credentials of a client.
@@ -30,16 +32,37 @@ pub(crate) struct ConnectionFlags {
 
     /// Authenticate with the bearer token in this file.
     #[arg(long, value_name = "FILE", env = "REGENCY_TOKEN_FILE", hide_env_values = true, help_heading = HEADING)]
-    token_file: Option<PathBuf>,
+    pub(super) token_file: Option<PathBuf>,
 
     /// Authenticate with the principal and secret in this JSON file, as in Mesos: `{"principal": "…", "secret": "…"}`.
     #[arg(long, value_name = "FILE", env = "REGENCY_CREDENTIAL", hide_env_values = true, help_heading = HEADING)]
-    credential: Option<String>,
+    pub(super) credential: Option<String>,
 }
 
 impl ConnectionFlags {
     pub(crate) fn http(&self) -> anyhow::Result<Http> {
         self.http_with(&self.tls()?)
+    }
+
+    /// Like [`Self::http`]. Without a token or password, it sends the token of a login at these masters.
+    pub(super) fn http_or_logged_in(&self, masters: &[String]) -> anyhow::Result<Http> {
+        let http = self.http()?;
+        if self.token_file.is_some() || self.credential.is_some() {
+            return Ok(http);
+        }
+        Ok(match self.saved_login(masters).token()? {
+            Some(token) => http.with_credentials(&Credentials::bearer(&token)?),
+            None => http,
+        })
+    }
+
+    /// A client that sends no token or password.
+    pub(super) fn http_without_secret(&self) -> anyhow::Result<Http> {
+        Ok(Http::new(&self.tls()?))
+    }
+
+    pub(super) fn saved_login(&self, masters: &[String]) -> SavedLogin {
+        SavedLogin::new(masters, self.tls_ca.is_some())
     }
 
     /// Returns a function that makes clients, for a process that outlives its credentials. Each call reads the token or

@@ -15,12 +15,14 @@ mod definitions;
 pub(crate) mod discovery;
 pub(crate) mod events;
 mod execute;
+mod exit_status;
 pub(crate) mod explain;
 pub(crate) mod export;
 pub(crate) mod frameworks;
 pub(crate) mod job;
 mod leader_changes;
 pub(crate) mod local;
+pub(crate) mod login;
 pub(crate) mod master;
 pub(crate) mod members;
 mod output_file;
@@ -32,6 +34,7 @@ pub(crate) mod recover;
 mod request;
 pub(crate) mod roles;
 pub(crate) mod run;
+mod saved_login;
 pub(crate) mod secret;
 mod security;
 pub(crate) mod service;
@@ -109,12 +112,17 @@ impl ClusterFlags {
     /// Builds a client for the *home* cluster, the one at `--masters`, reading the TLS and credential files. Empty list
     /// entries are ignored; an empty list means the default address.
     fn home_client(&self) -> anyhow::Result<OperatorClient> {
-        let http = self.connection.http()?;
+        let masters = self.addresses()?;
+        let http = self.connection.http_or_logged_in(&masters)?;
+        Ok(OperatorClient::new(masters, http))
+    }
+
+    fn addresses(&self) -> anyhow::Result<Vec<String>> {
         let mut masters = self.connection.addresses(&self.masters)?;
         if masters.is_empty() {
             masters.push(DEFAULT_MASTER.to_owned());
         }
-        Ok(OperatorClient::new(masters, http))
+        Ok(masters)
     }
 }
 

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::QueryFlags;
 use super::clusters::with_cluster_flag;
 use super::execute::print;
+use super::exit_status::Completion;
 
 /// Prints a plan. It is an error if a part of it does not fit, or would be refused.
 pub(super) fn show(common: &QueryFlags, plans: &[ChangePlan]) -> anyhow::Result<()> {
@@ -21,6 +22,13 @@ pub(super) fn show(common: &QueryFlags, plans: &[ChangePlan]) -> anyhow::Result<
         text(plans)
     })?;
     check_fit(plans)
+}
+
+pub(super) const fn completion(plans: &[ChangePlan]) -> Completion {
+    match plans {
+        [] => Completion::Done,
+        _ => Completion::HasChanges,
+    }
 }
 
 pub(super) fn text(plans: &[ChangePlan]) -> String {

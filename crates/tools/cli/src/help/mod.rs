@@ -16,7 +16,7 @@ pub(crate) const GROUPS: [(&str, &str); 7] = [
     ("Running tasks", "ps logs exec explain top events kill"),
     (
         "Sharing a cluster",
-        "pool budget quota weights frameworks token",
+        "pool budget quota weights frameworks token login logout",
     ),
     (
         "Operating a cluster",

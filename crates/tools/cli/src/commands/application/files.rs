@@ -4,20 +4,19 @@
 //! definition names it in a `from` field, and its text is embedded there.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use regency_definitions::fields::FieldWarning;
+use regency_definitions::syntax::Node;
 use regency_definitions::variables::{Variables, first_reference, is_declaration};
-use regency_telemetry::printable;
 
+use super::Application;
+use super::folder::{Folder, canonical};
 use super::variables::{self, MistakeReport, VariableFlags};
-use crate::commands::definitions::{self, Document, UnknownFieldPolicy};
-use crate::commands::job::{JobDefinitions, JobRequest};
+use crate::commands::definitions::{self, Document, UnknownFieldPolicy, set_application};
+use crate::commands::job::JobDefinitions;
 use crate::commands::service::{DeploymentRequest, ServiceDefinitions};
-
-const EXTENSIONS: [&str; 3] = ["json", "yaml", "yml"];
 
 /// The files of `apply` and `plan`.
 #[derive(Debug, Clone, clap::Args)]
@@ -30,29 +29,34 @@ pub(super) struct FileFlags {
     ignore_unknown_fields: bool,
     #[command(flatten)]
     variables: VariableFlags,
+    /// When all else is deployed, remove the apps and jobs of the application that its folder no longer defines.
+    /// Volumes stay.
+    #[arg(long)]
+    prune: bool,
 }
 
-/// The requests that create or replace the apps and jobs of some files.
-pub(crate) struct Application {
-    pub(super) services: Vec<DeploymentRequest>,
-    pub(super) jobs: Option<JobRequest>,
-}
-
-impl From<Vec<DeploymentRequest>> for Application {
-    fn from(services: Vec<DeploymentRequest>) -> Self {
-        Self {
-            services,
-            jobs: None,
-        }
-    }
+/// The definitions of all files, with their variables replaced.
+struct DefinitionFiles {
+    application: Option<String>,
+    files: Vec<(PathBuf, Vec<Document>)>,
 }
 
 impl FileFlags {
-    pub(super) fn read(&self) -> anyhow::Result<Application> {
+    /// If it `takes_over`, the result may replace what belongs to another application. `complete` may change its
+    /// requests for apps.
+    pub(super) fn read(
+        &self,
+        takes_over: bool,
+        complete: impl FnOnce(&mut [DeploymentRequest]) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Application> {
         let policy = UnknownFieldPolicy::refuse_unless(self.ignore_unknown_fields);
         let mut services = ServiceDefinitions::default();
         let mut jobs = JobDefinitions::default();
-        for (file, documents) in self.definition_files()? {
+        let DefinitionFiles {
+            application: name,
+            files,
+        } = self.definition_files()?;
+        for (file, documents) in files {
             ensure!(
                 !documents.is_empty(),
                 "{} defines no app or job",
@@ -70,15 +74,38 @@ impl FileFlags {
             definitions::report_warnings(&file, &warnings, policy)?;
         }
         services.refuse_overlaps()?;
+        let mut services = services.into_requests()?;
+        let mut jobs = jobs.into_request();
+        let defines_any = jobs.is_some() || services.iter().any(|it| !it.defined_apps.is_empty());
+        ensure!(
+            defines_any || !self.prune,
+            "the files define no app or job, so --prune would remove all; nothing was changed"
+        );
+        if let Some(name) = &name {
+            services
+                .iter_mut()
+                .try_for_each(|it| it.join_application(name, takes_over))?;
+        }
+        if let Some(request) = &mut jobs {
+            request.takes_over = takes_over;
+            if let Some(name) = &name {
+                request
+                    .definitions_mut()
+                    .try_for_each(|job| set_application(job, name))?;
+            }
+        }
+        complete(&mut services)?;
         Ok(Application {
-            services: services.into_requests()?,
-            jobs: jobs.into_request(),
+            name,
+            services: services.into(),
+            jobs,
+            prunes: self.prune,
         })
     }
 
     /// Parses each file once, however often it is named. Files of a folder that `from` or `--var-file` names are
     /// left out.
-    fn definition_files(&self) -> anyhow::Result<Vec<(PathBuf, Vec<Document>)>> {
+    fn definition_files(&self) -> anyhow::Result<DefinitionFiles> {
         let mut files = Vec::new();
         let mut folders = Vec::new();
         for path in &self.paths {
@@ -90,30 +117,65 @@ impl FileFlags {
                 files.push(path.clone());
             }
         }
+        let mut used_files: BTreeSet<PathBuf> = files.iter().map(|it| canonical(it)).collect();
         let mut parsed = ParsedFiles::parse_each_once(files, &self.paths);
         let value_files = self.variables.value_files.iter();
         parsed
             .data_files
             .extend(value_files.map(|it| canonical(it)));
         let declaration = parsed.take_declaration()?;
+        let mut application = None;
         if let Some(declaration) = &declaration {
-            parsed.replace_variables(&self.variables.values_for(declaration)?)?;
+            let values = self.variables.values_for(declaration)?;
+            application = variables::application_name(declaration, &values)?;
+            parsed.replace_variables(&values)?;
         }
-        for folder in folders {
-            folder.report_unread(&parsed.data_files)?;
+        used_files.extend(parsed.data_files.iter().cloned());
+        for folder in &folders {
+            folder.report_unread(&used_files)?;
         }
-        let definitions = parsed.into_definitions()?;
+        let files = parsed.into_definitions()?;
         if declaration.is_none() {
             self.variables.refuse_if_given()?;
-            warn_of_references(&definitions)?;
+            warn_of_references(&files)?;
         } else {
             ensure!(
-                !definitions.is_empty(),
-                "the files declare variables, but define no app or job"
+                !files.is_empty(),
+                "the files have a declaration, but define no app or job"
             );
         }
-        Ok(definitions)
+        if self.prune {
+            let declaration = declaration.filter(|_| application.is_some());
+            let declaration = declaration.context(
+                "--prune needs a document that names the application, such as 'application: shop'",
+            )?;
+            check_whole(&declaration.file, &folders, &used_files)?;
+        }
+        Ok(DefinitionFiles { application, files })
     }
+}
+
+/// Fails unless all definitions of the application were read, as far as its folders show.
+fn check_whole(
+    declaration: &Path,
+    folders: &[Folder<'_>],
+    used_files: &BTreeSet<PathBuf>,
+) -> anyhow::Result<()> {
+    let has_declaration = |folder: &Folder<'_>| {
+        folder
+            .candidates
+            .iter()
+            .any(|it| canonical(it) == canonical(declaration))
+    };
+    ensure!(
+        folders.iter().any(has_declaration),
+        "--prune needs the whole application: name the folder that has {}, not its files",
+        declaration.display()
+    );
+    let result = folders
+        .iter()
+        .try_for_each(|it| it.check_subfolders(used_files));
+    result.context("--prune needs the whole application, and nothing was changed")
 }
 
 /// For files without a declaration, such as one file of a folder.
@@ -178,22 +240,36 @@ impl<'a> ParsedFiles<'a> {
         self.results = results;
     }
 
-    /// Removes the document that declares variables, and its file if that has nothing else.
+    /// Removes the document that declares the application or variables, and its file if that has nothing else.
     fn take_declaration(&mut self) -> anyhow::Result<Option<Document>> {
         self.drop_data_files();
         let mut declarations = Vec::new();
         self.results.retain_mut(|(_, documents)| match documents {
             Ok(documents) if !documents.is_empty() => {
                 declarations.extend(documents.extract_if(.., |it| is_declaration(&it.node)));
+                // JSON has no documents, so there it is an element of the list.
+                for document in documents.iter_mut() {
+                    if let Node::List(elements) = &mut document.node {
+                        let nodes = elements.extract_if(.., |it| is_declaration(it));
+                        declarations.extend(nodes.map(|node| Document {
+                            file: document.file.clone(),
+                            node,
+                        }));
+                    }
+                }
                 !documents.is_empty()
             }
             _ => true,
         });
         if let [first, second, ..] = &declarations[..] {
+            let location = |it: &Document| match it.has_any_key(&["variables"]) {
+                true => it.location(["variables"]),
+                false => it.location(["application"]),
+            };
             bail!(
-                "{}: variables are already declared at {}; declare all in one place",
-                second.location(["variables"]),
-                first.location(["variables"])
+                "{}: the application or its variables are already declared at {}; declare all in one place",
+                location(second),
+                location(first)
             );
         }
         Ok(declarations.pop())
@@ -234,66 +310,4 @@ fn config_files_named_in(file: &Path, documents: &[Document]) -> Vec<PathBuf> {
         .map(|source| canonical(&source))
         .filter(|source| *source != canonical(file))
         .collect()
-}
-
-/// The canonical path, or else `path` itself: a missing file is reported later, when it is read.
-fn canonical(path: &Path) -> PathBuf {
-    path.canonicalize().unwrap_or_else(|_| path.to_owned())
-}
-
-/// The entries of a folder that are not hidden.
-struct Folder<'a> {
-    path: &'a Path,
-    /// The files with the extension of a definition.
-    candidates: BTreeSet<PathBuf>,
-    other_names: BTreeSet<String>,
-}
-
-impl<'a> Folder<'a> {
-    fn list(path: &'a Path) -> anyhow::Result<Self> {
-        let mut candidates = BTreeSet::new();
-        let mut other_names = BTreeSet::new();
-        for entry in path.read_dir()? {
-            let entry = entry?;
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if name.starts_with('.') {
-                continue;
-            }
-            let file = entry.path();
-            let extension = file.extension().unwrap_or_default();
-            if file.is_dir() {
-                other_names.insert(name + "/");
-            } else if EXTENSIONS
-                .iter()
-                .any(|it| extension.eq_ignore_ascii_case(it))
-            {
-                candidates.insert(file);
-            } else {
-                other_names.insert(name);
-            }
-        }
-        ensure!(
-            !candidates.is_empty(),
-            "it has no .yaml, .yml or .json file; subfolders are read only if they are named"
-        );
-        Ok(Self {
-            path,
-            candidates,
-            other_names,
-        })
-    }
-
-    /// Prints the names of the entries that are neither definitions nor among `data_files`, and contain none of those.
-    fn report_unread(self, data_files: &BTreeSet<PathBuf>) -> io::Result<()> {
-        let mut names = Vec::from_iter(self.other_names);
-        names.retain(|name| {
-            let entry = canonical(&self.path.join(name));
-            !data_files.iter().any(|file| file.starts_with(&entry))
-        });
-        if names.is_empty() {
-            return Ok(());
-        }
-        let note = format!("not read in {}: {}", self.path.display(), names.join(", "));
-        writeln!(io::stderr(), "{}", printable(&note))
-    }
 }

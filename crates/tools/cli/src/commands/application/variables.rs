@@ -67,6 +67,18 @@ impl VariableFlags {
     }
 }
 
+/// The name that a declaration gives its application.
+pub(super) fn application_name(
+    declaration: &Document,
+    variables: &Variables,
+) -> anyhow::Result<Option<String>> {
+    variables.application(&declaration.node).or_else(|mistake| {
+        let mut report = MistakeReport::default();
+        report.add(&declaration.file, vec![mistake]);
+        report.refuse_if_any().map(|()| None)
+    })
+}
+
 /// Replaces the references in a document, which has one definition or a list of them.
 pub(super) fn replace_in(document: &mut Node, variables: &Variables) -> Vec<VariableMistake> {
     let has_any_key = |keys: [&str; 2]| keys.iter().any(|key| document.get(key).is_some());

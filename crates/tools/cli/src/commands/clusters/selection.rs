@@ -38,7 +38,7 @@ enum CommandScope {
 fn scope(command: &str) -> CommandScope {
     match command.split(' ').collect::<Vec<_>>()[..] {
         [
-            "cluster" | "debug" | "run" | "secret" | "snapshot" | "token",
+            "cluster" | "debug" | "login" | "logout" | "run" | "secret" | "snapshot" | "token",
             ..,
         ] => CommandScope::Home,
         ["apply" | "plan"] | ["service", "apply" | "plan"] => CommandScope::Sequence,

@@ -7,9 +7,10 @@ mod refusal;
 use std::io::Write as _;
 use std::path::Path;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use regency_definitions::fields::FieldWarning;
 use regency_telemetry::printable;
+use serde_json::{Map, Value};
 
 pub(crate) use self::document::{DefinitionList, Document};
 pub(crate) use self::refusal::{ApiRefusal, RequestSource, readable_error};
@@ -36,6 +37,20 @@ pub(crate) fn parse(file: &Path) -> anyhow::Result<Vec<Document>> {
     let text = regency_runtime::text::read_file(source).map_err(anyhow::Error::from);
     text.and_then(|text| Document::parse_all(file, &text))
         .with_context(|| file.display().to_string())
+}
+
+/// Gives an app or job the application that its files declare. Fails if it names another.
+pub(crate) fn set_application(
+    definition: &mut Map<String, Value>,
+    name: &str,
+) -> anyhow::Result<()> {
+    match definition.insert("application".to_owned(), name.into()) {
+        Some(own) if !own.is_null() && own != name => bail!(
+            "{} has the application {own}, but the files declare '{name}'; remove that field",
+            definition.get("id").unwrap_or_default()
+        ),
+        _ => Ok(()),
+    }
 }
 
 /// The treatment of unknown fields in a definition.

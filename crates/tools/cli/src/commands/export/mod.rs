@@ -8,13 +8,14 @@ use http::Method;
 use regency_api::jobs::{JobList, JobStatus};
 use regency_api::routes;
 use regency_definitions::short_form::{self, UNRESERVED_ROLE};
-use regency_definitions::yaml;
+use regency_definitions::{variables, yaml};
 use regency_jobs::federation::is_guest_job;
 use regency_operator::OperatorClient;
 use regency_workload::before_deploy;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::application::ApplicationFilter;
 use super::execute::{block_on, print};
 use super::service::is_within;
 use super::{QueryFlags, request};
@@ -28,6 +29,8 @@ pub(crate) struct ExportFlags {
     /// Ids of apps, groups or jobs; `shop` also selects `/shop/web` and `shop.report`. Without any, all that you may see.
     #[arg(value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     ids: Vec<String>,
+    #[command(flatten)]
+    filter: ApplicationFilter,
     #[command(flatten)]
     common: QueryFlags,
 }
@@ -46,7 +49,7 @@ struct Group {
 pub(crate) fn run(flags: &ExportFlags) -> anyhow::Result<ExitCode> {
     block_on(async {
         let client = flags.common.masters.client()?.with_all_members().await?;
-        let definitions = flags.fetch(&client).await?;
+        let mut definitions = flags.fetch(&client).await?;
         for selector in &flags.ids {
             ensure!(
                 definitions
@@ -54,6 +57,13 @@ pub(crate) fn run(flags: &ExportFlags) -> anyhow::Result<ExitCode> {
                     .any(|it| is_selected_by(id(it), selector)),
                 "no app or job is at or below '{selector}'; see 'regency service list' and 'regency job list'"
             );
+        }
+        if let Some(name) = flags.filter.name() {
+            ensure!(
+                definitions.iter().any(|it| it["application"] == name),
+                "no app or job belongs to the application '{name}'"
+            );
+            declare_application(name, &mut definitions);
         }
         if flags.common.json || definitions.is_empty() {
             return print(serde_json::to_string_pretty(&definitions)?);
@@ -63,7 +73,24 @@ pub(crate) fn run(flags: &ExportFlags) -> anyhow::Result<ExitCode> {
     })
 }
 
+/// Moves the name of their application from the definitions into a declaration before them.
+fn declare_application(name: &str, definitions: &mut Vec<Value>) {
+    for definition in definitions.iter_mut() {
+        definition
+            .as_object_mut()
+            .and_then(|fields| fields.remove("application"));
+        variables::escape(definition);
+    }
+    definitions.insert(0, json!({"application": name}));
+}
+
 impl ExportFlags {
+    fn selects_application(&self, application: Option<&str>) -> bool {
+        self.filter
+            .name()
+            .is_none_or(|name| application == Some(name))
+    }
+
     fn selects(&self, id: &str) -> bool {
         self.ids.is_empty() || self.ids.iter().any(|selector| is_selected_by(id, selector))
     }
@@ -79,6 +106,9 @@ impl ExportFlags {
 
         let list: JobList = request::send(client, Method::GET, routes::JOBS, None).await?;
         for job in &list.jobs {
+            if !self.selects_application(job.application.as_deref()) {
+                continue;
+            }
             // The masters create the jobs of `beforeDeploy`, and those that run here for a peer cluster.
             // No user applies these, so they are not exported.
             if !self.selects(&job.id) || before_deploy::is_job(&job.id) || is_guest_job(&job.id) {
@@ -104,10 +134,14 @@ impl ExportFlags {
     ) -> anyhow::Result<()> {
         let may_omit_role = may_omit_role && !group.enforce_role;
         let has_settings = group.enforce_role || !group.dependencies.is_empty();
-        if self.selects(&group.id) && has_settings {
+        // Groups belong to no application.
+        if self.selects(&group.id) && has_settings && self.selects_application(None) {
             definitions.push(json!({"id": group.id, "dependencies": group.dependencies, "enforceRole": group.enforce_role}));
         }
-        for app in group.apps.into_iter().filter(|app| self.selects(id(app))) {
+        let is_selected = |app: &Value| {
+            self.selects(id(app)) && self.selects_application(app["application"].as_str())
+        };
+        for app in group.apps.into_iter().filter(is_selected) {
             definitions.push(short_form::app(app, may_omit_role)?);
         }
         for subgroup in group.groups {

@@ -59,18 +59,33 @@ impl JobClient {
         T::deserialize(response).with_context(|| format!("unexpected response to {path}"))
     }
 
-    pub(super) async fn apply(&self, jobs: &Value, dry_run: bool) -> anyhow::Result<Applied> {
-        self.send(Method::PUT, &[], &format!("dryRun={dry_run}"), Some(jobs))
-            .await
+    pub(super) async fn apply(&self, jobs: &Value, query: &str) -> anyhow::Result<Applied> {
+        self.send(Method::PUT, &[], query, Some(jobs)).await
     }
 
-    pub(super) async fn plan(&self, jobs: &Value) -> anyhow::Result<Applied> {
-        self.send(Method::PUT, &[], "dryRun=true&plan=true", Some(jobs))
-            .await
+    /// All jobs, or those of an application.
+    pub(super) async fn list(&self, application: Option<&str>) -> anyhow::Result<JobList> {
+        let query = application
+            .map(|it| format!("application={}", utf8_percent_encode(it, NON_ALPHANUMERIC)));
+        let mut list: JobList = self
+            .send(Method::GET, &[], &query.unwrap_or_default(), None)
+            .await?;
+        // Earlier masters ignore the parameter.
+        list.jobs
+            .retain(|job| application.is_none() || job.application.as_deref() == application);
+        Ok(list)
     }
 
-    pub(super) async fn list(&self) -> anyhow::Result<JobList> {
-        self.send(Method::GET, &[], "", None).await
+    /// Removes a job of an application. Returns false, and changes nothing, if it has unfinished runs.
+    pub(super) async fn prune(&self, job: &str, application: &str) -> anyhow::Result<bool> {
+        let body = json!({"application": application});
+        match self
+            .send::<Stopped>(Method::POST, &[job, "prune"], "", Some(&body))
+            .await
+        {
+            Err(error) if has_unfinished_runs(&error) => Ok(false),
+            result => result.map(|_| true),
+        }
     }
 
     pub(super) async fn status(&self, job: &str) -> anyhow::Result<JobStatus> {
@@ -193,14 +208,17 @@ impl JobClient {
             )
             .await;
         removed.map_err(|error| {
-            // The masters refuse with "There are active job runs. Override with stopCurrentJobRuns=true". A user of
-            // this command needs the name of its flag instead.
-            let has_unfinished_runs = error.to_string().contains("stopCurrentJobRuns");
-            if has_unfinished_runs {
+            // A user of this command needs the name of its flag instead of the parameter.
+            if has_unfinished_runs(&error) {
                 anyhow!("{job} has unfinished runs; wait for them, or add --stop-runs")
             } else {
                 error
             }
         })
     }
+}
+
+/// The masters refuse such a removal with "There are active job runs. Override with stopCurrentJobRuns=true".
+fn has_unfinished_runs(refusal: &anyhow::Error) -> bool {
+    refusal.to_string().contains("stopCurrentJobRuns")
 }

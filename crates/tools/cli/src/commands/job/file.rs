@@ -66,7 +66,11 @@ impl JobDefinitions {
             let (job, document) = list.0.pop()?;
             (job, RequestSource::One(document))
         };
-        Some(JobRequest { body, source })
+        Some(JobRequest {
+            body,
+            source: source.into(),
+            takes_over: false,
+        })
     }
 }
 

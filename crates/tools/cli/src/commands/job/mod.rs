@@ -7,6 +7,7 @@ mod backfill;
 mod file;
 mod follow;
 mod logs;
+pub(super) mod pruning;
 mod report;
 mod request;
 mod schedules;
@@ -16,7 +17,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use regency_api::jobs::{LATEST, Submission, Workflow};
+use regency_api::jobs::{JobSummary, LATEST, Submission, Workflow};
 use regency_api::routes::ORPHAN_RUNS;
 use serde_json::json;
 
@@ -25,6 +26,8 @@ pub(super) use self::file::JobDefinitions;
 use self::follow::FollowOutput;
 pub(super) use self::report::{applied as describe_applied, format_time};
 pub(super) use self::request::JobRequest;
+pub(super) use self::schedules::one_or_many;
+use super::application::ApplicationFilter;
 use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on_status, print};
 use super::request::path_below;
@@ -91,7 +94,12 @@ pub(crate) enum JobCommand {
         common: QueryFlags,
     },
     /// List jobs with their latest run and next due time.
-    List(QueryFlags),
+    List {
+        #[command(flatten)]
+        filter: ApplicationFilter,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
     /// Show a job with its next due times, its unfinished runs and why they wait; or one run with its attempts.
     Status {
         /// Id of the job.
@@ -328,9 +336,14 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
         JobCommand::Backfill(flags) => backfill::run(flags).await,
         JobCommand::Pause { job, common } => switch_schedules(&job, "pause", &common).await,
         JobCommand::Resume { job, common } => switch_schedules(&job, "resume", &common).await,
-        JobCommand::List(common) => {
-            let list = connect(&common).await?.list().await?;
-            print_json_or_text(&common, &list, || report::list(&list))
+        JobCommand::List { filter, common } => {
+            let list = connect(&common).await?.list(filter.name()).await?;
+            print_json_or_text(&common, &list, || match filter.name() {
+                Some(name) if list.jobs.is_empty() => {
+                    format!("the application '{name}' has no jobs")
+                }
+                _ => report::list(&list),
+            })
         }
         JobCommand::Status { job, run, common } => match run {
             Some(run) => show_run(&job, &run, &common).await,
@@ -384,6 +397,18 @@ async fn run_without_waiting(command: JobCommand) -> anyhow::Result<()> {
         }
         JobCommand::Run { .. } | JobCommand::Retry { .. } => unreachable!("these wait for runs"),
     }
+}
+
+/// The jobs of a cluster: all, or those of an application.
+pub(super) async fn summaries(
+    application: Option<&str>,
+    masters: &ClusterFlags,
+) -> anyhow::Result<Vec<JobSummary>> {
+    Ok(JobClient::connect(masters)
+        .await?
+        .list(application)
+        .await?
+        .jobs)
 }
 
 async fn switch_schedules(job: &str, action: &str, common: &QueryFlags) -> anyhow::Result<()> {

@@ -1,41 +1,72 @@
 //! The request that creates or replaces the jobs of files.
 
 use std::io::Write as _;
+use std::rc::Rc;
 
 use regency_api::jobs::Applied;
 use regency_api::plan::ChangePlan;
 use regency_telemetry::printable;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::api::JobClient;
 use super::schedules;
 use crate::commands::ClusterFlags;
 use crate::commands::definitions::RequestSource;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct JobRequest {
     /// A job, or a list of them.
     pub(super) body: Value,
-    pub(super) source: RequestSource,
+    pub(super) source: Rc<RequestSource>,
+    /// Whether it replaces the jobs of another application.
+    pub(crate) takes_over: bool,
 }
 
 impl JobRequest {
+    pub(crate) fn definitions(&self) -> &[Value] {
+        schedules::one_or_many(&self.body)
+    }
+
+    pub(crate) fn definitions_mut(&mut self) -> impl Iterator<Item = &mut Map<String, Value>> {
+        let jobs = match &mut self.body {
+            Value::Array(jobs) => &mut jobs[..],
+            job => std::slice::from_mut(job),
+        };
+        jobs.iter_mut().filter_map(Value::as_object_mut)
+    }
+
     pub(crate) async fn send(
         &self,
         masters: &ClusterFlags,
         dry_run: bool,
     ) -> anyhow::Result<Applied> {
-        let response = JobClient::connect(masters)
-            .await?
-            .apply(&self.body, dry_run)
-            .await;
+        self.send_with(masters, format!("dryRun={dry_run}")).await
+    }
+
+    async fn send_with(
+        &self,
+        masters: &ClusterFlags,
+        mut query: String,
+    ) -> anyhow::Result<Applied> {
+        // Earlier masters would warn of the parameter.
+        if self.takes_over
+            && self
+                .definitions()
+                .iter()
+                .any(|job| job["application"].is_string())
+        {
+            query += "&force=true";
+        }
+        let api = JobClient::connect(masters).await?;
+        let response = api.apply(&self.body, &query).await;
         response.map_err(|error| self.source.add_file_and_line(error))
     }
 
     /// Returns what the request would change, and prints its schedules and warnings.
     pub(crate) async fn plan(&self, masters: &ClusterFlags) -> anyhow::Result<Vec<ChangePlan>> {
-        let response = JobClient::connect(masters).await?.plan(&self.body).await;
-        let applied = response.map_err(|error| self.source.add_file_and_line(error))?;
+        let applied = self
+            .send_with(masters, "dryRun=true&plan=true".to_owned())
+            .await?;
         self.print_schedules_and_warnings(&applied)?;
         anyhow::ensure!(
             !applied.plan.is_empty() || applied.jobs.iter().all(|it| it.change == "unchanged"),

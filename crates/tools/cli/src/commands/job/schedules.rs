@@ -26,7 +26,7 @@ pub(super) fn print_in_words(jobs: &Value, applied: &Applied) -> anyhow::Result<
     Ok(())
 }
 
-fn one_or_many(value: &Value) -> &[Value] {
+pub(crate) fn one_or_many(value: &Value) -> &[Value] {
     value
         .as_array()
         .map_or(std::slice::from_ref(value), Vec::as_slice)

@@ -91,7 +91,7 @@ impl MarathonClient {
         force: bool,
     ) -> anyhow::Result<DeploymentResult<'static>> {
         // Earlier masters would ignore `ifVersion`. They are recognized by plans that have no version.
-        if change.if_version.is_some() {
+        if change.method == Method::PUT && !change.if_versions.is_empty() {
             let plans = self.plan(change).await?;
             if plans.iter().any(|plan| plan.version.is_none()) {
                 bail!("the leader does not know --if-version; upgrade the masters");
@@ -178,10 +178,10 @@ impl MarathonClient {
         self.send(&change, "wipe=true").await.map(drop)
     }
 
-    /// Fails if the request sets a non-Marathon field above the cluster's feature level. An earlier master ignores
-    /// the fields that it does not know, and any master may be the next leader.
-    async fn check_non_marathon_fields(&self, change: &DeploymentRequest) -> anyhow::Result<()> {
-        let Some((needed, field)) = change.newest_field else {
+    /// Fails if the request needs more than the cluster's feature level. An earlier master ignores the fields and
+    /// parameters that it does not know, and any master may be the next leader.
+    async fn check_feature_level(&self, change: &DeploymentRequest) -> anyhow::Result<()> {
+        let Some((needed, field)) = change.newest_feature else {
             return Ok(());
         };
         if self.0.status().await?.body.feature_level >= needed {
@@ -216,13 +216,12 @@ impl MarathonClient {
 
     /// Sends a change. If a deployment in progress blocks it, the error names that deployment and the remedies.
     async fn send(&self, change: &DeploymentRequest, parameters: &str) -> anyhow::Result<Value> {
-        self.check_non_marathon_fields(change).await?;
+        self.check_feature_level(change).await?;
         let mut path = format!("{}?{parameters}", change.path);
-        if !change.is_undo() {
+        if change.path.starts_with("/v2/") && !change.is_undo() {
             path += &format!("&partialUpdate={}", change.method == Method::PATCH);
         }
-        let version_parameter = change.if_version.map(|it| format!("&ifVersion={it}"));
-        path.push_str(&version_parameter.unwrap_or_default());
+        path += &change.expectation_parameters();
         if change.is_only_for_named_app {
             path.push_str("&only=true");
         }
@@ -302,6 +301,19 @@ impl MarathonClient {
         );
         let mut apps: Vec<App> = self.get(&path, "/apps").await?;
         apps.retain(|app| !id.is_empty() && is_within(&app.id, id));
+        Ok(apps)
+    }
+
+    /// The apps with their conditions, as JSON: all, or those of an application.
+    pub(super) async fn list(&self, application: Option<&str>) -> anyhow::Result<Vec<Value>> {
+        let filter = application.map(|it| format!("&application={}", encoded_id(it)));
+        let path = format!(
+            "/v2/apps?embed=apps.condition{}",
+            filter.unwrap_or_default()
+        );
+        let mut apps: Vec<Value> = self.get(&path, "/apps").await?;
+        // Earlier masters ignore the parameter.
+        apps.retain(|app| application.is_none_or(|name| app["application"] == name));
         Ok(apps)
     }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -24,6 +25,7 @@ use super::standstill::Standstill;
 use crate::commands::QueryFlags;
 use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::print;
+use crate::commands::exit_status::{Completion, ExitStatusFlags};
 use crate::commands::tasks::logs;
 use crate::commands::terminal::{deployment_name, shows_short_ids};
 
@@ -33,9 +35,10 @@ const DEPLOYED: &str = "deployed";
 /// Flags of the commands that start a deployment.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct DeployFlags {
-    /// Cancel a deployment of the same app that is in progress, and accept a change that cuts off traffic.
+    /// Cancel a deployment of the same app that is in progress, accept a change that cuts off traffic, and take apps
+    /// and jobs over from another application.
     #[arg(long)]
-    pub(super) force: bool,
+    pub(crate) force: bool,
 
     /// Return once the deployment has started, without waiting for it to finish.
     #[arg(long)]
@@ -45,6 +48,9 @@ pub(crate) struct DeployFlags {
     /// With --detach nothing is awaited.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "10m", value_name = "TIME")]
     timeout: Duration,
+
+    #[command(flatten)]
+    pub(crate) exit: ExitStatusFlags,
 
     #[command(flatten)]
     pub(crate) common: QueryFlags,
@@ -64,11 +70,18 @@ pub(super) async fn deploy(
     changes: &[DeploymentRequest],
     flags: &DeployFlags,
     success_word: &str,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     let started = start_all(changes, flags).await?;
-    await_all(&started, flags, success_word, print)
-        .await
-        .map(drop)
+    let paused = await_all(&started, flags, success_word, print).await?;
+    Ok(flags.exit.status(completion(&paused)))
+}
+
+pub(crate) fn completion(paused: &BTreeSet<String>) -> Completion {
+    if paused.is_empty() {
+        Completion::Done
+    } else {
+        Completion::Paused
+    }
 }
 
 /// Ends the canary of an app, and waits for the rest of its deployment.
@@ -76,7 +89,7 @@ pub(super) async fn promote(
     id: &str,
     if_version: Option<&str>,
     flags: &DeployFlags,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     let api = MarathonClient::connect(&flags.common.masters).await?;
     let app = api.app(id).await?;
     if let Some(tested) = if_version {
@@ -102,14 +115,15 @@ pub(super) async fn promote(
         print_warning(&warning)?;
     }
     let Some(deployment) = app.deployments.first() else {
-        return print(if flags.common.json {
+        print(if flags.common.json {
             json!({"version": app.version}).to_string()
         } else {
             with_cluster_flag(format!(
                 "promoted; its deployment was canceled, so see 'regency service status {}'",
                 app.id
             ))
-        });
+        })?;
+        return Ok(ExitCode::SUCCESS);
     };
     let result = DeploymentResult {
         deployment_id: deployment.id.clone(),
@@ -123,7 +137,8 @@ pub(super) async fn promote(
         started: vec![(&scope, result)],
         began: tokio::time::Instant::now(),
     };
-    await_all(&started, flags, DEPLOYED, print).await.map(drop)
+    let paused = await_all(&started, flags, DEPLOYED, print).await?;
+    Ok(flags.exit.status(completion(&paused)))
 }
 
 /// Deployments with the requests that started them.
@@ -327,7 +342,7 @@ async fn await_one(
     completion
 }
 
-pub(super) fn print_warning(text: &str) -> std::io::Result<()> {
+pub(crate) fn print_warning(text: &str) -> std::io::Result<()> {
     writeln!(
         std::io::stderr(),
         "warning: {}",

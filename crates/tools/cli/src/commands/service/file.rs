@@ -127,7 +127,7 @@ impl ServiceDefinitions {
         let requests = parts.map(|RequestParts { path, body, source }| {
             let mut request = DeploymentRequest::new(Method::PUT, path, body);
             // Otherwise the masters would keep the stored value of such a field after it was deleted from the file.
-            request.set_omitted_non_marathon_fields_to_null();
+            request.complete_definitions();
             request.source = Some(source);
             request
         });

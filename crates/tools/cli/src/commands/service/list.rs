@@ -6,10 +6,10 @@
 //! The status column has two forms. A terminal or `--wide` gets the status that the masters report, and other output
 //! gets the words that scripts wait for. Both add the *cause*, if something keeps the app from running as defined.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::api::{MarathonClient, is_within};
 use super::app::App;
@@ -18,17 +18,19 @@ use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::print;
 use crate::commands::table::table;
 
-/// Lists all apps, or those of a group.
+/// Lists all apps, or those of a group or an application.
 pub(super) async fn show(
     common: &QueryFlags,
     group: Option<&str>,
+    application: Option<&str>,
     is_wide: bool,
 ) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&common.masters).await?;
-    let (mut apps, mut reasons) = tokio::try_join!(
-        api.get::<Vec<Value>>("/v2/apps?embed=apps.condition", "/apps"),
-        api.wait_reasons()
-    )?;
+    let (mut apps, mut reasons) = tokio::try_join!(api.list(application), api.wait_reasons())?;
+    if application.is_some() {
+        let ids: BTreeSet<&str> = apps.iter().filter_map(|app| app["id"].as_str()).collect();
+        reasons.retain(|id, _| ids.contains(id.as_str()));
+    }
     if let Some(group) = group {
         apps.retain(|app| app["id"].as_str().is_some_and(|id| is_within(id, group)));
         reasons.retain(|id, _| is_within(id, group));

@@ -7,6 +7,7 @@ pub(super) mod deletions;
 pub(super) mod deploy;
 mod deployment_request;
 mod endpoints;
+mod expected_version;
 mod explain;
 mod file;
 mod gate;
@@ -25,22 +26,26 @@ use std::collections::BTreeSet;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
 use http::Method;
 use regency_api::plan::ChangePlan;
+use regency_services::PathId;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 pub(super) use self::api::is_within;
 use self::api::{MarathonClient, app_path};
 use self::deploy::{DeployFlags, deploy};
 pub(super) use self::deployment_request::DeploymentRequest;
+pub(super) use self::expected_version::VersionFlags;
 pub(super) use self::explain::explain;
 pub(super) use self::file::ServiceDefinitions;
 use self::rollback::rollback_request;
-use super::application::Application;
+use super::application::{Application, ApplicationFilter};
 use super::confirmation::ConfirmationFlags;
 use super::definitions::ApiRefusal;
-use super::execute::{block_on, print};
+use super::execute::{block_on_status, print};
+use super::exit_status::ExitStatusFlags;
 use super::table::LayoutFlags;
 use super::tasks::logs::OutputFlags;
 use super::{ClusterFlags, QueryFlags, plan, request};
@@ -59,9 +64,8 @@ pub(crate) enum ServiceCommand {
     Apply {
         #[command(flatten)]
         file: file::ServiceFileFlags,
-        /// Refuse if the app is no longer at this version, such as `v3`, which `plan` prints. For a file with one app.
-        #[arg(long, value_name = "VERSION", value_parser = version_number)]
-        if_version: Option<u32>,
+        #[command(flatten)]
+        expected: VersionFlags,
         /// Change nothing, and do what `plan` does.
         #[arg(long, conflicts_with = "if_version")]
         dry_run: bool,
@@ -77,12 +81,16 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         file: file::ServiceFileFlags,
         #[command(flatten)]
+        exit: ExitStatusFlags,
+        #[command(flatten)]
         common: QueryFlags,
     },
     /// List apps with their instance counts and status, including why they are waiting.
     List {
         /// List only the apps of this group.
         group: Option<String>,
+        #[command(flatten)]
+        filter: ApplicationFilter,
         #[command(flatten)]
         layout: LayoutFlags,
         #[command(flatten)]
@@ -120,12 +128,16 @@ pub(crate) enum ServiceCommand {
         /// New number of instances; 0 suspends the app.
         instances: u32,
         #[command(flatten)]
+        expected: VersionFlags,
+        #[command(flatten)]
         flags: DeployFlags,
     },
     /// Restart an app by replacing all its instances, as in an upgrade.
     Restart {
         /// Id of the app.
         app: String,
+        #[command(flatten)]
+        expected: VersionFlags,
         #[command(flatten)]
         flags: DeployFlags,
     },
@@ -156,6 +168,8 @@ pub(crate) enum ServiceCommand {
         #[arg(long, conflicts_with = "to")]
         only: bool,
         #[command(flatten)]
+        expected: VersionFlags,
+        #[command(flatten)]
         confirmation: ConfirmationFlags,
         #[command(flatten)]
         flags: DeployFlags,
@@ -175,6 +189,8 @@ pub(crate) enum ServiceCommand {
     Remove {
         /// Id of the app.
         app: String,
+        #[command(flatten)]
+        expected: VersionFlags,
         #[command(flatten)]
         confirmation: ConfirmationFlags,
         #[command(flatten)]
@@ -212,7 +228,7 @@ impl ServiceCommand {
 }
 
 pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
-    block_on(async {
+    block_on_status(async {
         let result = execute(&command).await;
         // If the unknown app is in fact a group, the error says so.
         if let Err(error) = &result
@@ -230,116 +246,138 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Reads `v3` or `3`.
-fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
-    text.trim_start_matches('v').parse()
-}
-
-async fn execute(command: &ServiceCommand) -> anyhow::Result<()> {
+async fn execute(command: &ServiceCommand) -> anyhow::Result<ExitCode> {
+    let expecting = |change, expected: &VersionFlags, flags: &DeployFlags| {
+        let mut changes = [change];
+        expected
+            .add_to(&mut changes, &flags.common.masters)
+            .map(|()| changes)
+    };
     match command {
         ServiceCommand::List {
             group,
+            filter,
             layout,
             common,
-        } => list::show(common, group.as_deref(), layout.is_wide()).await,
-        ServiceCommand::Status { app, common } => status::show(common, app).await,
-        ServiceCommand::Endpoints { app, common } => endpoints::show(common, app).await,
-        ServiceCommand::Versions { app, diff, common } => show_versions(app, *diff, common).await,
+        } => list::show(common, group.as_deref(), filter.name(), layout.is_wide()).await?,
+        ServiceCommand::Status { app, common } => status::show(common, app).await?,
+        ServiceCommand::Endpoints { app, common } => endpoints::show(common, app).await?,
+        ServiceCommand::Versions { app, diff, common } => show_versions(app, *diff, common).await?,
         ServiceCommand::Logs {
             app,
             instance,
             flags,
-        } => logs::show(app, instance.as_deref(), flags).await,
+        } => logs::show(app, instance.as_deref(), flags).await?,
         ServiceCommand::Wipe {
             app,
             instance,
             confirmation,
             common,
-        } => wipe(app, instance, *confirmation, common).await,
-        ServiceCommand::Plan { file, common } => show_plan(file::read(file)?, common).await,
+        } => wipe(app, instance, *confirmation, common).await?,
+        ServiceCommand::Plan { file, exit, common } => {
+            return show_plan(file::read(file)?, *exit, common).await;
+        }
         ServiceCommand::Apply {
             file,
-            if_version,
-            dry_run,
+            dry_run: true,
+            flags,
+            ..
+        } => {
+            return show_plan(file::read(file)?, flags.exit, &flags.common).await;
+        }
+        ServiceCommand::Apply {
+            file,
+            expected,
             confirmation,
             flags,
+            ..
         } => {
-            if *dry_run {
-                show_plan(file::read(file)?, &flags.common).await
-            } else {
-                apply(file::read(file)?, *if_version, *confirmation, flags).await
-            }
+            return apply(file::read(file)?, expected, *confirmation, flags).await;
         }
         ServiceCommand::Scale {
             app,
             instances,
+            expected,
             flags,
         } => {
             let body = json!({"instances": instances});
             let change = DeploymentRequest::new(Method::PATCH, app_path(app), body);
-            deploy(&[change], flags, "deployed").await
+            return deploy(&expecting(change, expected, flags)?, flags, "deployed").await;
         }
         ServiceCommand::Promote {
             app,
             if_version,
             flags,
-        } => deploy::promote(app, if_version.as_deref(), flags).await,
-        ServiceCommand::Restart { app, flags } => {
+        } => return deploy::promote(app, if_version.as_deref(), flags).await,
+        ServiceCommand::Restart {
+            app,
+            expected,
+            flags,
+        } => {
             let change =
                 DeploymentRequest::new(Method::POST, app_path(app) + "/restart", Value::Null);
-            deploy(&[change], flags, "deployed").await
+            return deploy(&expecting(change, expected, flags)?, flags, "deployed").await;
         }
         ServiceCommand::Remove {
             app,
+            expected,
             confirmation,
             flags,
         } => {
             let mut change = DeploymentRequest::new(Method::DELETE, app_path(app), Value::Null);
             // As in the API, a removal does not wait for a deployment in progress.
             change.replaces_deployment = true;
-            let changes = [change];
+            let changes = expecting(change, expected, flags)?;
             deletions::confirm(&changes, Some(app), flags, *confirmation).await?;
-            deploy(&changes, flags, "removed").await
+            return deploy(&changes, flags, "removed").await;
         }
         ServiceCommand::Rollback {
             app,
             to,
             only,
+            expected,
             confirmation,
             flags,
         } => {
             let api = MarathonClient::connect(&flags.common.masters).await?;
-            let changes = [rollback_request(&api, app, to.clone(), *only, *confirmation).await?];
+            let change = rollback_request(&api, app, to.clone(), *only, *confirmation).await?;
+            let changes = expecting(change, expected, flags)?;
             deletions::confirm(&changes, Some(app), flags, *confirmation).await?;
-            deploy(&changes, flags, "deployed").await
+            return deploy(&changes, flags, "deployed").await;
         }
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn apply(
     mut changes: Vec<DeploymentRequest>,
-    if_version: Option<u32>,
+    expected: &VersionFlags,
     confirmation: ConfirmationFlags,
     flags: &DeployFlags,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
+    expected.add_to(&mut changes, &flags.common.masters)?;
     if flags.common.masters.names_several_clusters() {
-        ensure!(
-            if_version.is_none(),
-            "--if-version takes one cluster, since each numbers its own versions"
-        );
-        return Application::from(changes)
+        let application = Application::from(changes);
+        let completion = application
             .apply_cluster_by_cluster(flags, confirmation)
-            .await;
-    }
-    match &mut changes[..] {
-        [change] if change.is_for_one_app() => change.if_version = if_version,
-        _ => ensure!(
-            if_version.is_none(),
-            "--if-version takes a file with one app"
-        ),
+            .await?;
+        return Ok(flags.exit.status(completion));
     }
     deletions::confirm(&changes, None, flags, confirmation).await?;
     deploy(&changes, flags, "deployed").await
+}
+
+/// The ids of the apps that belong to an application.
+pub(super) async fn members_of(
+    application: &str,
+    masters: &ClusterFlags,
+) -> anyhow::Result<Vec<PathId>> {
+    let apps = MarathonClient::connect(masters)
+        .await?
+        .list(Some(application))
+        .await?;
+    let ids = apps.iter().map(|app| Ok(PathId::deserialize(&app["id"])?));
+    ids.collect()
 }
 
 async fn wipe(
@@ -399,7 +437,11 @@ pub(super) async fn plans(
         .into_iter()
         .flat_map(|it| it.affected_apps)
         .collect();
-    for plan in plans.iter().filter(|it| locked.contains(it.id.as_str())) {
+    let needs_force = changes.iter().any(|it| !it.replaces_deployment);
+    for plan in plans
+        .iter()
+        .filter(|it| needs_force && locked.contains(it.id.as_str()))
+    {
         if api
             .app(&plan.id)
             .await
@@ -422,11 +464,14 @@ fn is_waiting_at_gate(app: &app::App) -> bool {
     app.has_failed_gate() || app.awaits_promotion() || app.condition.awaited_app.is_some()
 }
 
-async fn show_plan(changes: Vec<DeploymentRequest>, common: &QueryFlags) -> anyhow::Result<()> {
+async fn show_plan(
+    changes: Vec<DeploymentRequest>,
+    exit: ExitStatusFlags,
+    common: &QueryFlags,
+) -> anyhow::Result<ExitCode> {
     if common.masters.names_several_clusters() {
-        return Application::from(changes)
-            .plan_in_each_cluster(common)
-            .await;
+        let application = Application::from(changes);
+        return Ok(exit.status(application.plan_in_each_cluster(common).await?));
     }
     let plans = plans(&changes, &common.masters).await?;
     plan::show(common, &plans)?;
@@ -441,5 +486,5 @@ async fn show_plan(changes: Vec<DeploymentRequest>, common: &QueryFlags) -> anyh
             "apply it with --if-version v{number}, so that no change made since this plan is overwritten"
         )?;
     }
-    Ok(())
+    Ok(exit.status(plan::completion(&plans)))
 }

@@ -54,7 +54,7 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
         Ok(json) => show_app(common, &api, id, json).await,
         Err(error) if ApiRefusal::unknown_app(&error).is_some() && api.is_group(id).await? => {
             let is_wide = true;
-            super::list::show(common, Some(id), is_wide).await
+            super::list::show(common, Some(id), None, is_wide).await
         }
         Err(app_error) => match api
             .get::<Value>(&v2_path("deployments", id), WHOLE_BODY)
