@@ -11,6 +11,7 @@ import bad_input
 import bench
 import clients
 import overflow
+import schedules
 from harness.workspace import workspace
 from peer_cluster import PeerCluster, start_pair
 
@@ -30,6 +31,7 @@ class Cases:
     def short(self) -> None:
         east, west = self.pair(masters=(1, 1))
         overflow.check(east, west, 10)
+        schedules.check(east, west)
         access.check(east, west)
         bad_input.check_unknown_cluster(east)
         bad_input.check_broken_file(east, west)

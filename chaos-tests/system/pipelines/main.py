@@ -41,10 +41,11 @@ def two_stages_through_a_failover(cluster: LocalCluster, pipelines: list[Pipelin
 def one_takes_nothing_from_the_other(test: Pipeline, prod: Pipeline) -> None:
     before = prod.tags()
     stolen = test.folder / "stolen.yaml"
-    for definition in ["{id: prod/web, cmd: 'true'}", "{id: prod, apps: []}", "{id: prod.invoices, run: {cmd: 'true'}}"]:
+    for definition in ["{id: prod/web, cmd: ls}", "{id: prod, apps: []}", "{id: prod.invoices, run: {cmd: ls}}"]:
         stolen.write_text(definition)
         for verb in ("plan", "apply"):
-            assert "belongs to the application 'shop-prod'" in test.with_folder(verb, "next", "--prune", status=1).stderr
+            ran = test.with_folder(verb, "next", "--prune", status=1)
+            assert "belongs to the application 'shop-prod'" in ran.stderr
     assert prod.tags() == before and "next" not in test.tags().values()
     test.with_folder("apply", "test-1.10", "--force")
     assert "prod.invoices" in test.tags()
@@ -86,10 +87,14 @@ def pruning_keeps_volumes_and_runs(pipeline: Pipeline) -> None:
     assert "kept without --prune: /test/db" in pipeline.with_folder("apply", "test-1.10").stderr
 
     pipeline.run("job", "run", "test.invoices", "--detach")
+    billing = (pipeline.folder / "billing.yaml").read_text()
     (pipeline.folder / "billing.yaml").unlink()
     assert "unfinished runs of test.invoices" in pipeline.with_folder("apply", "test-1.10", "--prune", status=1).stderr
     [job] = pipeline.read("job", "list", "--application=shop-test")["jobs"]
-    assert job["unfinishedRuns"] == 1 and job["pausedMs"], job
+    assert job["unfinishedRuns"] == 1 and not job["schedules"], job
+    (pipeline.folder / "billing.yaml").write_text(billing)
+    assert "test.invoices: changed; next due" in pipeline.with_folder("apply", "test-1.10").stdout
+    (pipeline.folder / "billing.yaml").unlink()
     pipeline.run("job", "stop", "test.invoices")
     until("the run has ended", lambda: not pipeline.read("job", "status", "test.invoices")["unfinishedRuns"])
     pipeline.with_folder("apply", "test-1.10", "--prune")
@@ -123,6 +128,33 @@ def an_export_is_the_application(pipeline: Pipeline) -> None:
         assert pipeline.run("plan", "-", "--detailed-exit-status", text=exported).stdout == "no changes\n"
 
 
+def an_app_that_is_called_is_pruned_only_by_force(pipeline: Pipeline) -> None:
+    cache = pipeline.folder / "cache.yaml"
+    cache.write_text("{id: test/cache, cmd: exec sleep 900, cpus: 0.1, labels: {REGENCY_MIN_UPTIME_SECONDS: 0}}")
+    (pipeline.folder / "caller.yaml").write_text("{id: caller, run: {cmd: ls, upstreams: {C: '/test/cache:default'}}}")
+    pipeline.with_folder("apply", "test-1.10")
+    cache.unlink()
+    assert "the job caller has it" in pipeline.with_folder("apply", "test-1.10", "--prune", status=1).stderr
+    assert "pruned /test/cache" in pipeline.with_folder("apply", "test-1.10", "--prune", "--force").stdout
+
+
+def an_overtaken_pipeline_changes_no_job(pipeline: Pipeline) -> None:
+    """Two commits wait for one migration. The first renames the job, and the second takes that back."""
+    gate = pipeline.folder.parent / "gate"
+    migration = f"--var=migration=until test -e {gate}; do sleep 0.2; done"
+    before = pipeline.read("export", "prod.invoices")
+    pipeline.replace("web.yaml", "canary: {instances: 1}", "")
+    pipeline.replace("billing.yaml", ".invoices", ".renamed")
+    with ThreadPoolExecutor() as pool:
+        first = pool.submit(pipeline.with_folder, "apply", "prod-1.10", migration, "--prune", status=1)
+        until("the first has begun", lambda: str(gate) in pipeline.run("export", "prod/web").stdout or first.done())
+        pipeline.replace("billing.yaml", ".renamed", ".invoices")
+        pipeline.with_folder("apply", "prod-1.10", migration, "--detach")
+        gate.touch()
+        assert "was applied again" in first.result().stderr
+    assert pipeline.read("export", "prod.invoices") == before and "prod.renamed" not in pipeline.tags()
+
+
 def main(program: str) -> None:
     with workspace("pipelines") as (directory, _), LocalCluster(program, "--timing=wan") as cluster:
         cluster.leader(LEVEL)
@@ -135,6 +167,8 @@ def main(program: str) -> None:
             (a_failed_migration_changes_no_job, prod),
             (each_change_names_its_version, prod),
             (an_export_is_the_application, prod),
+            (an_app_that_is_called_is_pruned_only_by_force, test),
+            (an_overtaken_pipeline_changes_no_job, prod),
         ]:
             check(*arguments)
             print("ok ", check.__name__.replace("_", " "))

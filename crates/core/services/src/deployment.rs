@@ -59,6 +59,9 @@ pub struct Deployment {
     /// Whether it is a rollback that has only undone a scaling.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) returns_only_count: bool,
+    /// The application whose files the request has applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) application: Option<String>,
     /// The author of the request.
     #[serde(skip)]
     pub author: Option<String>,

@@ -435,6 +435,6 @@ pub struct StartedRuns {
 pub struct Stopped {
     /// The runs that are being stopped by this request.
     pub stopped: usize,
-    /// The runs that did not fit into one log entry; the request must be sent again for them.
+    /// The runs that did not fit into one log entry, or that pruning waits for; the request must be sent again for them.
     pub remaining: usize,
 }

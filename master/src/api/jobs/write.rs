@@ -103,6 +103,12 @@ fn plan_request(
     let catalog = base.jobs();
     let Plan { subject, writes } =
         context.with_job_context(base, Some(request_key), |cx| request.plan(&catalog, cx))?;
+    if let Some(expected) = context.parameters.text("ifLastApply")
+        && !writes.is_empty()
+    {
+        base.services()
+            .check_last_apply(&expected, &context.rights)?;
+    }
     let object = audit_object(request, &subject);
     // The audit object lists what the request concerns, so it is empty for an empty list of jobs. Such a request was
     // checked against no ACL, and gets no receipt. Otherwise a caller without any rights could make the cluster write.

@@ -133,6 +133,9 @@ fn plan(
         for expected in parameters.all("ifVersion").filter(|it| !it.is_empty()) {
             request.check_version(&catalog, &deployment, expected)?;
         }
+        if let Some(expected) = parameters.text("ifLastApply") {
+            catalog.check_last_apply(&expected, &context.rights)?;
+        }
         if let Some(application) = parameters.text("ifApplication") {
             catalog.check_application(&deployment, &application)?;
         }
@@ -140,6 +143,7 @@ fn plan(
     let change = Change::from(writes);
     if parameters.bool_or("keepTraffic", false)? && !change.is_empty() {
         refuse_lost_traffic(
+            request,
             &catalog,
             base.clone(),
             &change,
@@ -157,6 +161,7 @@ fn plan(
 }
 
 fn refuse_lost_traffic(
+    request: &Request,
     before: &Catalog,
     mut base: PlanBase,
     change: &Change,
@@ -169,7 +174,17 @@ fn refuse_lost_traffic(
     }
     let after = base.services();
     for app in &deployment.scope {
-        if let Some(reason) = after.refusal(before, deployment, app, rights) {
+        let reason = match request {
+            Request::Prune(_) => after.pruning_refusal(before, app, rights).or_else(|| {
+                let jobs = base.jobs();
+                let mut upstreams = jobs.upstreams(rights);
+                let (job, _) =
+                    upstreams.find(|(_, all)| all.values().any(|it| it.app == app.as_str()))?;
+                Some(format!("the job {job} has it as an upstream"))
+            }),
+            _ => after.refusal(before, deployment, app, rights),
+        };
+        if let Some(reason) = reason {
             return Err(Error::Conflict(format!(
                 "{app} is not changed: {reason}. Correct that, or accept it with --force"
             )));

@@ -68,6 +68,7 @@ fn add_native_routes(api: &mut RouteTable) {
         },
     )
     .query::<bool>("force", "Also replace jobs of another application.")
+    .accepts_if_last_apply()
     .query::<bool>("dryRun", DRY_RUN)
     .query::<bool>("plan", PLAN)
     .takes::<Vec<JobSpec>>()
@@ -93,7 +94,7 @@ fn add_native_routes(api: &mut RouteTable) {
         .returns::<Stopped>(200);
     api.add(
         "POST /regency/jobs/{job}/prune prune_job",
-        "Remove a job of an application, unless it has unfinished runs",
+        "Remove a job of an application; while runs are unfinished, only its schedules",
     )
     .writes_jobs(|request| {
         let PrunedJob { application } = request.typed_body()?;
@@ -101,6 +102,7 @@ fn add_native_routes(api: &mut RouteTable) {
     })
     .example(json!({"application": "site"}))
     .takes::<PrunedJob>()
+    .accepts_if_last_apply()
     .returns::<Stopped>(200);
     api.add("POST /regency/jobs/{job}/stop stop_job", "Stop all runs")
         .writes_jobs(|request| Ok(Request::StopAll(request.job_id()?)))

@@ -105,6 +105,13 @@ impl Route {
         )
     }
 
+    pub(super) fn accepts_if_last_apply(&mut self) -> &mut Self {
+        self.query::<String>(
+            "ifLastApply",
+            "`APPLICATION@VERSION`: refuse with 409 if its apps were applied again after the deployment with that version.",
+        )
+    }
+
     fn accepts_keep_traffic(&mut self) -> &mut Self {
         self.query::<bool>(
             "keepTraffic",
@@ -236,6 +243,7 @@ fn add_app_routes(api: &mut RouteTable) {
     .writes(|request| Ok(Request::Prune(request.typed_body()?)))
     .example(json!({"application": "site", "apps": ["{app}"]}))
     .takes::<PrunedApps>()
+    .accepts_if_last_apply()
     .starts_deployment();
     api.add(
         "POST /v2/apps/{*app}/restart restart_app",

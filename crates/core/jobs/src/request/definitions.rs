@@ -185,17 +185,40 @@ impl RequestPlanner<'_> {
         self.applied_job(job, change)
     }
 
+    /// Removes a job that has left its application. While runs are unfinished it only loses its schedules, so that a
+    /// renamed job is not due under both names. Applying it again brings them back.
     pub(super) fn prune(
         &mut self,
         id: &JobId,
         application: &str,
     ) -> Result<ResponseSubject, Error> {
-        if self.catalog.definition(id).is_some() {
-            let owner = self.stoppable_job(id)?.job.application.as_deref();
-            check_member(id, owner, application)?;
-        }
         let stop_runs = false;
-        self.remove(id, stop_runs)
+        if self.catalog.definition(id).is_none() {
+            return self.remove(id, stop_runs);
+        }
+        let before = self.stoppable_job(id)?;
+        check_member(id, before.job.application.as_deref(), application)?;
+        // It has to outlast the jobs that depend on it.
+        let awaited = match self.catalog.children_of(id).next() {
+            Some(_) => self.workflow_jobs(id),
+            None => vec![before],
+        };
+        let remaining = awaited
+            .iter()
+            .map(|it| self.catalog.unfinished_runs(&it.job.id).count())
+            .sum();
+        if remaining == 0 {
+            return self.remove(id, stop_runs);
+        }
+        let unscheduled = JobSpec {
+            schedules: Vec::new(),
+            ..before.job.clone()
+        };
+        self.switch_schedules_off(&unscheduled, before)?;
+        Ok(ResponseSubject::Stopped(Stopped {
+            stopped: 0,
+            remaining,
+        }))
     }
 
     pub(super) fn remove(&mut self, id: &JobId, stop_runs: bool) -> Result<ResponseSubject, Error> {

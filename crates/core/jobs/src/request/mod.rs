@@ -64,7 +64,7 @@ pub enum Request {
         /// Whether unfinished runs are stopped; otherwise they prevent the removal.
         stop_runs: bool,
     },
-    /// Removes a job without unfinished runs, if it belongs to this application.
+    /// Removes a job of this application, or only its schedules while runs are unfinished.
     Prune(JobId, String),
     /// Pauses the schedules of a job.
     Pause(JobId),

@@ -160,7 +160,8 @@ fn only_its_application_changes_or_prunes_a_job() {
 
     jobs.submit("a");
     jobs.settle();
-    assert!(jobs.request(&prune("bank")).is_err());
+    jobs.request(&prune("bank")).unwrap();
+    assert_eq!(jobs.states("a"), [RunState::Running]);
     jobs.exit(0);
     jobs.settle();
     jobs.request(&prune("bank")).unwrap();

@@ -66,6 +66,18 @@ impl Catalog {
             .map(|it| it.text)
     }
 
+    /// The reason to refuse the pruning of an app, which leads from `before` to this catalog: something still calls it.
+    #[must_use]
+    pub fn pruning_refusal(
+        &self,
+        before: &Self,
+        app: &PathId,
+        rights: &dyn Rights,
+    ) -> Option<String> {
+        let losses = self.lost_callers(before.service(app)?, None, rights);
+        losses.into_iter().next().map(|it| it.text)
+    }
+
     /// The losses by the newest version of an app. With this catalog as `before`, those that its rollout has yet to cause.
     pub(crate) fn losses(&self, before: &Self, app: &PathId, rights: &dyn Rights) -> Vec<Loss> {
         let Some(old) = before.service(app) else {

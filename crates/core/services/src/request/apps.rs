@@ -110,6 +110,10 @@ impl<'a> Draft<'a> {
             check_owner(id, owner, app.application.as_deref())?;
         }
 
+        if base.is_none() && fields.contains_key("application") {
+            self.deployment.application.clone_from(&app.application);
+        }
+
         // After a restore from a backup, the stored definition may be outdated. The user confirms the app by sending
         // its complete definition; a partial update does not count, since it would keep outdated fields. To find out
         // whether the body is complete, it is parsed again without `base`, and the two results are compared.

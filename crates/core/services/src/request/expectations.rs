@@ -1,11 +1,12 @@
-//! The expectations of a request about the apps that it names: the parameters `ifVersion` and `ifApplication`.
+//! The expectations of a request about the apps that it names: the parameters `ifVersion`, `ifApplication` and
+//! `ifLastApply`.
 //!
 //! They are checked against the catalog that the request was planned from, so no change can come between.
 
 use regency_workload::application::check_owner;
 
 use super::Request;
-use crate::{Catalog, Deployment, Error, PathId};
+use crate::{Catalog, Deployment, Error, PathId, Rights, Version};
 
 impl Request {
     /// Checks one `ifVersion`, which is `APP=NUMBER`, or only the number in a change of one app. An app that does not
@@ -59,6 +60,41 @@ impl Request {
 impl Catalog {
     pub(super) fn application_of(&self, id: &PathId) -> Option<&str> {
         self.definition(id)?.app.application.as_deref()
+    }
+
+    /// Checks `ifLastApply`, which is `APPLICATION@VERSION`. A pipeline changes its jobs after it has waited for its
+    /// apps, and must not overwrite those of a later commit then.
+    ///
+    /// # Errors
+    /// If the files of that application were applied again after the deployment with that version.
+    pub fn check_last_apply(&self, expected: &str, rights: &dyn Rights) -> Result<(), Error> {
+        let parts = expected.split_once('@');
+        let parsed =
+            parts.and_then(|(name, version)| Some((name, version.parse::<Version>().ok()?)));
+        let (name, version) = parsed.ok_or_else(|| {
+            Error::invalid(
+                "ifLastApply",
+                format!("got '{expected:.200}', expected APPLICATION@VERSION"),
+            )
+        })?;
+        // Another team may use the same name.
+        let is_visible = |deployment: &Deployment| {
+            deployment
+                .scope
+                .iter()
+                .any(|id| self.app(id, rights).is_ok())
+        };
+        let mut applies = self
+            .deployments
+            .values()
+            .filter(|it| it.application.as_deref() == Some(name));
+        match applies.find(|it| it.version > version && is_visible(it)) {
+            Some(later) => Err(Error::Conflict(format!(
+                "the application '{name}' was applied again at {}, and that apply decides about its jobs and leftovers",
+                later.version
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checks `ifApplication`.

@@ -104,3 +104,38 @@ fn expectations_cover_the_apps_that_a_request_names_or_deletes_and_no_others() {
         assert_eq!(result.err().map(|it| it.status()), status, "{expected}");
     }
 }
+
+#[test]
+fn a_later_apply_is_remembered_for_as_long_as_the_earlier_one() {
+    let mut cluster = Fixture::new(&["a"]);
+    let too_large = update("web", app(json!({"application": "shop", "cpus": 999})));
+    let [first, second] = [(); 2].map(|()| cluster.submit(&too_large, false).unwrap().version);
+    for _ in 0..3 {
+        cluster.run();
+        cluster.pass(100_000);
+    }
+    let check = |version| {
+        cluster
+            .catalog
+            .check_last_apply(&format!("shop@{version}"), &Unrestricted)
+    };
+    assert!(matches!(check(first), Err(Error::Conflict(_))));
+    assert_eq!(check(second), Ok(()));
+}
+
+#[test]
+fn pruning_is_refused_for_a_running_caller() {
+    let mut cluster = Fixture::new(&["a", "b"]);
+    cluster.put(
+        "db",
+        app(json!({"application": "shop", "portDefinitions": [{"name": "pg"}]})),
+    );
+    cluster.put("web", app(json!({"upstreams": {"DB": "/db:pg"}})));
+    cluster.settle();
+    let before = cluster.catalog.clone();
+    cluster.submit(&prune("shop", &["db"]), false).unwrap();
+    let reason = cluster
+        .catalog
+        .pruning_refusal(&before, &id("db"), &Unrestricted);
+    assert!(reason.unwrap().contains("cuts off /web"));
+}

@@ -44,12 +44,18 @@ impl Application {
         })
     }
 
-    async fn store_jobs(&self, common: &QueryFlags) -> anyhow::Result<Vec<AppliedJob>> {
+    async fn store_jobs(
+        &self,
+        condition: &str,
+        common: &QueryFlags,
+    ) -> anyhow::Result<Vec<AppliedJob>> {
         let Some(request) = &self.jobs else {
             return Ok(Vec::new());
         };
         let dry_run = false;
-        let applied = request.send(&common.masters, dry_run).await?;
+        let applied = request
+            .send_with(&common.masters, condition.to_owned())
+            .await?;
         request.print_schedules_and_warnings(&applied)?;
         if !common.json {
             print(job::describe_applied(&applied, dry_run))?;
@@ -75,9 +81,14 @@ impl CheckedApplication {
         let do_jobs_wait = application.name.is_some() && !flags.detach;
         // Apps go first, since jobs name the apps that they connect to (their upstreams).
         let started = deploy::start_all(&application.services, flags).await?;
+        // Of two pipelines that wait for the same apps, the later one has the last word.
+        let own_apply = application.name.as_ref().zip(started.last_version());
+        let condition = own_apply
+            .map(|(name, version)| format!("ifLastApply={name}@{version}"))
+            .unwrap_or_default();
         let mut jobs = Vec::new();
         if !do_jobs_wait {
-            let stored = application.store_jobs(common).await;
+            let stored = application.store_jobs(&condition, common).await;
             jobs = stored.context("cannot store the jobs; any deployments of the apps go on")?;
         }
 
@@ -95,10 +106,11 @@ impl CheckedApplication {
         let mut result = json!({"deployments": deployments});
         if paused.is_empty() {
             if do_jobs_wait {
-                let stored = application.store_jobs(common).await;
+                let stored = application.store_jobs(&condition, common).await;
                 jobs = stored.context("the apps are deployed, but the jobs cannot be stored")?;
             }
-            self.settle_leftovers(flags, &mut result).await?;
+            self.settle_leftovers(&condition, flags, &mut result)
+                .await?;
         } else {
             remark.iter().try_for_each(print_to_stderr)?;
             if do_jobs_wait {
@@ -137,14 +149,19 @@ impl CheckedApplication {
     }
 
     /// Prunes the leftovers or names them, and adds them to `result`.
-    async fn settle_leftovers(self, flags: &DeployFlags, result: &mut Value) -> anyhow::Result<()> {
+    async fn settle_leftovers(
+        self,
+        condition: &str,
+        flags: &DeployFlags,
+        result: &mut Value,
+    ) -> anyhow::Result<()> {
         let Some(mut leftovers) = self.leftovers else {
             return Ok(());
         };
         leftovers.refresh(&flags.common.masters).await?;
         if self.application.prunes {
             result["pruned"] = leftovers.to_json();
-            return leftovers.prune(flags).await;
+            return leftovers.prune(condition, flags).await;
         }
         result["leftovers"] = leftovers.to_json();
         Ok(leftovers.note().iter().try_for_each(print_to_stderr)?)

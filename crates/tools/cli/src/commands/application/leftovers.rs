@@ -115,10 +115,6 @@ impl Leftovers {
             Some(removal) => service::plans(&removal, masters).await?,
             None => Vec::new(),
         };
-        // The stored apps that still call a leftover may have stopped by then. The warning remains.
-        for plan in &mut plans {
-            plan.refusal = None;
-        }
         plans.extend(self.jobs.iter().map(|job| ChangePlan {
             id: job.id.clone(),
             action: "remove".to_owned(),
@@ -128,10 +124,10 @@ impl Leftovers {
     }
 
     /// Removes the jobs, and then the apps, which they may call.
-    pub(super) async fn prune(self, flags: &DeployFlags) -> anyhow::Result<()> {
+    pub(super) async fn prune(self, condition: &str, flags: &DeployFlags) -> anyhow::Result<()> {
         let common = &flags.common;
         let app_removal = self.app_removal();
-        let jobs = pruning::prune(self.jobs, &self.application, &common.masters).await?;
+        let jobs = pruning::prune(self.jobs, &self.application, condition, &common.masters).await?;
         if !common.json {
             jobs.removed
                 .iter()
@@ -139,12 +135,13 @@ impl Leftovers {
         }
         ensure!(
             jobs.busy.is_empty(),
-            "the files are deployed, but pruning waits for the unfinished runs of {}, whose schedules are paused now; apply again when they have ended, or use 'regency job remove --stop-runs'",
+            "the files are deployed, but pruning waits for the unfinished runs of {}, whose schedules are removed already; apply again when they have ended, or use 'regency job remove --stop-runs'",
             jobs.busy.join(", ")
         );
-        let Some(removal) = app_removal else {
+        let Some(mut removal) = app_removal else {
             return Ok(());
         };
+        condition.clone_into(&mut removal[0].condition);
         let ids = self.apps.join(", ");
         let removed = async {
             let started = deploy::start_all(&removal, flags).await?;

@@ -115,6 +115,7 @@ pub(crate) fn apply(flags: &ApplyFlags) -> anyhow::Result<ExitCode> {
                 application.apply_cluster_by_cluster(&flags.deploy, flags.confirmation);
             return Ok(exit.status(completion.await?));
         }
+        let application = application.for_cluster(None, &common.masters).await?;
         let checked = application.check(&flags.deploy, flags.confirmation).await?;
         let paused = checked.deploy(&flags.deploy, print).await?;
         Ok(exit.status(deploy::completion(&paused)))
@@ -136,6 +137,7 @@ fn show_plan(
         if common.masters.names_several_clusters() {
             return Ok(exit.status(application.plan_in_each_cluster(common).await?));
         }
+        let application = application.for_cluster(None, &common.masters).await?;
         let plan = application.plan(&common.masters).await?;
         print(if common.json {
             plan.to_json().to_string()

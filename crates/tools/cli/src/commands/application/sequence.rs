@@ -4,7 +4,6 @@
 //! change, and whether the result *fits* into the cluster's resources.
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use regency_telemetry::printable;
 use serde_json::json;
 
 use super::deployment::CheckedApplication;
@@ -42,7 +41,13 @@ impl Application {
             } else if let Ok(plan) = &result {
                 print(plan.text())?;
             } else {
-                print(printable(error.as_deref().unwrap_or_default()))?;
+                print(
+                    error
+                        .as_deref()
+                        .unwrap_or_default()
+                        .replace("\n  ", "\n")
+                        .replace('\n', "\n  "),
+                )?;
             }
             if error.is_some() {
                 failed.push(name.as_str());
@@ -64,7 +69,7 @@ impl Application {
         common: &QueryFlags,
         name: &str,
     ) -> anyhow::Result<ApplicationPlan> {
-        let application = self.for_cluster(name, &common.masters).await?;
+        let application = self.for_cluster(Some(name), &common.masters).await?;
         application.plan(&common.masters.for_cluster(name)).await
     }
 
@@ -124,7 +129,7 @@ impl Application {
         flags: &DeployFlags,
         confirmation: ConfirmationFlags,
     ) -> anyhow::Result<CheckedApplication> {
-        let application = self.for_cluster(name, &flags.common.masters).await?;
+        let application = self.for_cluster(Some(name), &flags.common.masters).await?;
         let flags = flags.for_cluster(name);
         let plan = application.plan(&flags.common.masters).await?;
         if !flags.common.json {

@@ -11,7 +11,7 @@ mod suggestions;
 use std::process::ExitCode;
 
 pub(crate) use self::selection::ClusterSelection;
-pub(super) use self::selection::is_home;
+pub(super) use self::selection::{home_name, is_home};
 pub(super) use self::suggestions::set_suggested_cluster;
 pub(crate) use self::suggestions::with_cluster_flag;
 use super::QueryFlags;

@@ -22,6 +22,17 @@ pub(in crate::commands) fn is_home(name: &str) -> bool {
     HOME.get().is_some_and(|home| home == name)
 }
 
+/// Reads the name of the cluster at `--masters`.
+pub(in crate::commands) async fn home_name(flags: &ClusterFlags) -> anyhow::Result<String> {
+    remember_home(&list::fetch(&flags.home_client()?).await?.body.clusters).cloned()
+}
+
+fn remember_home(clusters: &[ClusterEntry]) -> anyhow::Result<&'static String> {
+    let home = clusters.iter().find(|it| it.is_home);
+    let home = home.context("the masters do not list their own cluster")?;
+    Ok(HOME.get_or_init(|| home.name.clone()))
+}
+
 /// The clusters that a command can act on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum CommandScope {
@@ -154,11 +165,7 @@ impl ClusterSelection {
 
     async fn fetch_selected_clusters(&self) -> anyhow::Result<Vec<ClusterEntry>> {
         let clusters = list::fetch(&self.flags.home_client()?).await?.body.clusters;
-        let home = clusters
-            .iter()
-            .find(|it| it.is_home)
-            .context("the masters do not list their own cluster")?;
-        HOME.get_or_init(|| home.name.clone());
+        remember_home(&clusters)?;
         if self.is_all() {
             return Ok(clusters);
         }

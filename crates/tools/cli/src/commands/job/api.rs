@@ -76,16 +76,15 @@ impl JobClient {
         Ok(list)
     }
 
-    /// Removes a job of an application. Returns false, and changes nothing, if it has unfinished runs.
-    pub(super) async fn prune(&self, job: &str, application: &str) -> anyhow::Result<bool> {
+    pub(super) async fn prune(
+        &self,
+        job: &str,
+        application: &str,
+        query: &str,
+    ) -> anyhow::Result<Stopped> {
         let body = json!({"application": application});
-        match self
-            .send::<Stopped>(Method::POST, &[job, "prune"], "", Some(&body))
+        self.send(Method::POST, &[job, "prune"], query, Some(&body))
             .await
-        {
-            Err(error) if has_unfinished_runs(&error) => Ok(false),
-            result => result.map(|_| true),
-        }
     }
 
     pub(super) async fn status(&self, job: &str) -> anyhow::Result<JobStatus> {
@@ -208,17 +207,14 @@ impl JobClient {
             )
             .await;
         removed.map_err(|error| {
-            // A user of this command needs the name of its flag instead of the parameter.
-            if has_unfinished_runs(&error) {
+            // The masters refuse with "There are active job runs. Override with stopCurrentJobRuns=true". A user of
+            // this command needs the name of its flag instead.
+            let has_unfinished_runs = error.to_string().contains("stopCurrentJobRuns");
+            if has_unfinished_runs {
                 anyhow!("{job} has unfinished runs; wait for them, or add --stop-runs")
             } else {
                 error
             }
         })
     }
-}
-
-/// The masters refuse such a removal with "There are active job runs. Override with stopCurrentJobRuns=true".
-fn has_unfinished_runs(refusal: &anyhow::Error) -> bool {
-    refusal.to_string().contains("stopCurrentJobRuns")
 }

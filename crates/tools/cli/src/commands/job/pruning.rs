@@ -10,19 +10,19 @@ use crate::commands::ClusterFlags;
 #[derive(Debug, Default)]
 pub(crate) struct PrunedJobs {
     pub(crate) removed: Vec<String>,
-    /// Those with unfinished runs, and those that they depend on. Their schedules are paused.
+    /// Those that wait for unfinished runs, and have lost only their schedules.
     pub(crate) busy: Vec<String>,
 }
 
-/// Removes each job after those that depend on it. No run is stopped.
+/// Removes each job after those that depend on it. No run is stopped. `condition` is the query of each request.
 pub(crate) async fn prune(
     mut remaining: Vec<JobSummary>,
     application: &str,
+    condition: &str,
     masters: &ClusterFlags,
 ) -> anyhow::Result<PrunedJobs> {
     let api = JobClient::connect(masters).await?;
-    let mut removed = Vec::new();
-    let mut busy: Vec<JobSummary> = Vec::new();
+    let mut pruned = PrunedJobs::default();
     let is_dependency = |job: &JobSummary, others: &[JobSummary]| {
         others
             .iter()
@@ -32,27 +32,15 @@ pub(crate) async fn prune(
         .iter()
         .position(|job| !is_dependency(job, &remaining))
     {
-        let job = remaining.remove(position);
-        let failure = || format!("cannot prune the job {}", job.id);
-        if !is_dependency(&job, &busy)
-            && api
-                .prune(&job.id, application)
-                .await
-                .with_context(failure)?
+        let id = remaining.remove(position).id;
+        let result = api.prune(&id, application, condition).await;
+        match result
+            .with_context(|| format!("cannot prune the job {id}"))?
+            .remaining
         {
-            removed.push(job.id);
-            continue;
+            0 => pruned.removed.push(id),
+            _ => pruned.busy.push(id),
         }
-        // Otherwise a renamed job would be due under both names.
-        if !job.schedules.is_empty() {
-            api.switch_schedules(&job.id, "pause")
-                .await
-                .with_context(failure)?;
-        }
-        busy.push(job);
     }
-    Ok(PrunedJobs {
-        removed,
-        busy: busy.into_iter().map(|job| job.id).collect(),
-    })
+    Ok(pruned)
 }

@@ -43,7 +43,7 @@ impl JobRequest {
         self.send_with(masters, format!("dryRun={dry_run}")).await
     }
 
-    async fn send_with(
+    pub(crate) async fn send_with(
         &self,
         masters: &ClusterFlags,
         mut query: String,

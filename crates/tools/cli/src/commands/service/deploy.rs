@@ -149,6 +149,12 @@ pub(crate) struct StartedDeployments<'a> {
     began: tokio::time::Instant,
 }
 
+impl StartedDeployments<'_> {
+    pub(crate) fn last_version(&self) -> Option<Version> {
+        self.started.iter().map(|(_, result)| result.version).max()
+    }
+}
+
 /// Fails as [`start_all`] would, also if another deployment locks an app, and changes nothing.
 pub(crate) async fn check_all(
     changes: &[DeploymentRequest],

@@ -29,6 +29,8 @@ pub(crate) struct DeploymentRequest {
     pub(super) if_versions: Vec<ExpectedVersion>,
     /// The only application whose apps it may touch.
     if_application: Option<String>,
+    /// A further query parameter, or nothing.
+    pub(crate) condition: String,
     /// Whether its purpose is to end a deployment in progress, so that it needs no `--force`.
     pub(super) replaces_deployment: bool,
     /// For a rollback, whether it leaves the other apps of its deployment alone.
@@ -53,6 +55,7 @@ impl DeploymentRequest {
             defined_apps: BTreeSet::new(),
             if_versions: Vec::new(),
             if_application: None,
+            condition: String::new(),
             replaces_deployment: false,
             is_only_for_named_app: false,
             newest_feature: None,
@@ -150,7 +153,8 @@ impl DeploymentRequest {
             .if_application
             .iter()
             .map(|it| format!("&ifApplication={it}"));
-        versions.chain(application).collect()
+        let condition = (!self.condition.is_empty()).then(|| format!("&{}", self.condition));
+        versions.chain(application).chain(condition).collect()
     }
 
     /// Whether it is a rollback whose apps and versions the masters choose.
