@@ -240,6 +240,14 @@ impl ReferenceReplacer<'_> {
                 "'{key}' needs a number, but {written} gives '{text}'"
             ));
         }
+        if matches!(field_type, FieldType::Boolean) {
+            // In any case, as YAML has `True`.
+            let value = text.to_ascii_lowercase().parse::<bool>();
+            let mistake = |_| format!("'{key}' needs true or false, but {written} gives '{text}'");
+            return value
+                .map(|it| Node::Scalar(it.into(), None))
+                .map_err(mistake);
+        }
         // As a number or boolean in a file, it keeps its spelling for a field of text.
         Ok(match serde_json::from_str(&text) {
             Ok(value @ (Value::Number(_) | Value::Bool(_))) => Node::Scalar(value, Some(text)),
@@ -379,6 +387,14 @@ mod tests {
         ] {
             assert_eq!(app_with(value, app), Ok(expected));
         }
+    }
+
+    #[test]
+    fn a_boolean_is_true_or_false() {
+        let app = "everyAgent: ${var.it}";
+        assert_eq!(app_with("True", app).unwrap()["everyAgent"], true);
+        let mistake = "1: 'everyAgent' needs true or false, but ${var.it} gives 'yes'";
+        assert_eq!(app_with("yes", app).unwrap_err(), [mistake]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
 use self::FieldType::{
-    Any, Cpus, DefinitionList, List, Map, Mebibytes, Number, Object, Text, Word,
+    Any, Boolean, Cpus, DefinitionList, List, Map, Mebibytes, Number, Object, Text, Word,
 };
 
 /// The type of a field's value.
@@ -25,6 +25,8 @@ pub enum FieldType {
     Any,
     /// A string.
     Text,
+    /// `true` or `false`.
+    Boolean,
     /// A number without a unit.
     Number,
     /// A number of processors.
@@ -75,7 +77,7 @@ impl FieldType {
         for variant in array_at(schema, "anyOf").chain(array_at(schema, "oneOf")) {
             match Self::from_schema(variant) {
                 // This variant reveals nothing about the type. An example is the `null` of an `Option`.
-                Any => {}
+                Any | Boolean => {}
                 Word(more) => words.extend(more),
                 // This variant holds data, so the value is not just a word. `FieldType` cannot express alternatives, so
                 // the first such variant determines the type.
@@ -116,6 +118,8 @@ impl FieldType {
             Text
         } else if has_type("number") || has_type("integer") {
             Number
+        } else if has_type("boolean") {
+            Boolean
         } else {
             Any
         }
