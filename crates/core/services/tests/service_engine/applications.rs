@@ -3,6 +3,7 @@
 use regency_api::volumes::VolumeState;
 use regency_services::request::{PrunedApps, RollbackScope};
 
+use super::discovery::with_discovery;
 use super::volumes::{database, volumes};
 use super::*;
 
@@ -125,7 +126,7 @@ fn a_later_apply_is_remembered_for_as_long_as_the_earlier_one() {
 
 #[test]
 fn pruning_is_refused_for_a_running_caller() {
-    let mut cluster = Fixture::new(&["a", "b"]);
+    let mut cluster = with_discovery();
     cluster.put(
         "db",
         app(json!({"application": "shop", "portDefinitions": [{"name": "pg"}]})),
