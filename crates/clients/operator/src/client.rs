@@ -298,9 +298,10 @@ impl OperatorClient {
         Ok(())
     }
 
-    /// A cluster that responds gets time to elect a leader. Addresses that have never responded are probably wrong.
-    const fn retry_timeout(&self, history: &AttemptHistory) -> Duration {
-        if history.has_found_master {
+    /// A cluster that has responded, also to an earlier request, gets time to elect a leader or to come out of a stall.
+    /// Addresses that have never responded are probably wrong.
+    pub(crate) fn retry_timeout(&self, history: &AttemptHistory) -> Duration {
+        if history.has_found_master || self.cluster.knows_cluster_id() {
             self.leader_timeout
         } else {
             NO_RESPONSE_TIMEOUT

@@ -316,3 +316,13 @@ async fn a_cluster_that_was_restored_at_the_same_addresses_is_followed() {
     client.status().await.unwrap();
     assert_eq!(client.cluster.leader().term, 1);
 }
+
+#[tokio::test]
+async fn a_command_that_polls_does_not_take_a_stall_for_wrong_addresses() {
+    let masters = cluster("c", 1).await;
+    let client = client(&[&masters[0]]);
+    let without_response = crate::attempt_history::AttemptHistory::default();
+    assert!(client.retry_timeout(&without_response) < RETRY_TIMEOUT);
+    client.get("/v2/deployments").await.unwrap();
+    assert_eq!(client.retry_timeout(&without_response), RETRY_TIMEOUT);
+}

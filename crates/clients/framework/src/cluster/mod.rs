@@ -147,7 +147,9 @@ impl ClusterView {
             .await
     }
 
-    pub(crate) fn knows_cluster_id(&self) -> bool {
+    /// Whether a master of the cluster has ever responded.
+    #[must_use]
+    pub fn knows_cluster_id(&self) -> bool {
         self.observations().cluster_id.is_some()
     }
 
