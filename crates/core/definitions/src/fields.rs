@@ -4,6 +4,7 @@
 //! values may be written for people: `mem: 2Gi` becomes 2048, and `cpus: 500m` becomes 0.5.
 
 use regency_services::app::schema::APP;
+use regency_workload::application::is_foreign_value;
 use regency_workload::schema::FieldType;
 use serde_json::{Map, Value};
 
@@ -169,6 +170,12 @@ fn ineffective_fields(members: &[Member], app: &Value) -> Vec<FieldWarning> {
     }
     if has_elements(app, "/ipAddress/groups") {
         warn("ipAddress", "ipAddress.groups have no effect");
+    }
+    if is_foreign_value(&app["application"]) {
+        warn(
+            "application",
+            "'application' has no effect; a name has letters, digits, '.', '_' and '-', with a letter or digit at both ends",
+        );
     }
     warnings
 }

@@ -4,6 +4,8 @@
 
 use std::fmt::Display;
 
+use serde_json::Value;
+
 use crate::{Error, Violations};
 
 const NAME_CHARS_MAX: usize = 100;
@@ -31,6 +33,17 @@ pub fn check_name(name: &str) -> Result<(), InvalidName> {
         return Ok(());
     }
     Err(InvalidName(format!("{name:.NAME_CHARS_MAX$}")))
+}
+
+/// Whether the key `application` of a definition is the user's own, since its value can name no application. Marathon
+/// and releases before 0.5.0 ignore unknown keys, so such files exist.
+#[must_use]
+pub fn is_foreign_value(value: &Value) -> bool {
+    match value {
+        Value::Null => false,
+        Value::String(name) => check_name(name).is_err(),
+        _ => true,
+    }
 }
 
 /// Checks the field `application` of a definition.

@@ -2,9 +2,10 @@
 //!
 //! Nothing is stored here. Each method adds its changes to a `Draft`, which collects the changes of one request.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use regency_workload::application::check_owner;
+use regency_workload::application::{check_owner, is_foreign_value};
 use regency_workload::json::deserialize_with_path;
 use regency_workload::pattern::PatternBudget;
 use serde_json::{Map, Value};
@@ -81,6 +82,7 @@ impl<'a> Draft<'a> {
         refuse_reserved_names(id)?;
         // Authorize before parsing: an error may quote the existing definition.
         self.authorize_and_add_to_scope(id)?;
+        let body = &*without_foreign_application(body);
         let fields = regency_workload::json::object(body)?;
         if let Some(version) = rollback_version(&fields) {
             let version = deserialize_with_path(version)
@@ -281,4 +283,14 @@ fn rollback_version(fields: &Map<String, Value>) -> Option<&Value> {
         .keys()
         .all(|key| key == "version" || key == "id")
         .then_some(version)
+}
+
+fn without_foreign_application(body: &Value) -> Cow<'_, Value> {
+    let mut body = Cow::Borrowed(body);
+    if is_foreign_value(&body["application"])
+        && let Value::Object(fields) = body.to_mut()
+    {
+        fields.remove("application");
+    }
+    body
 }

@@ -140,3 +140,15 @@ fn pruning_is_refused_for_a_running_caller() {
         .pruning_refusal(&before, &id("db"), &Unrestricted);
     assert!(reason.unwrap().contains("cuts off /web"));
 }
+
+#[test]
+fn a_key_of_the_user_that_can_name_no_application_is_ignored() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("web", app(json!({"application": "shop"})));
+    cluster.settle();
+    for own in [json!("My Shop!"), json!({"team": "a"}), json!(7)] {
+        cluster.put("web", json!({"application": own}));
+        let (_, definition) = cluster.catalog.app(&id("web"), &Unrestricted).unwrap();
+        assert_eq!(definition.app.application.as_deref(), Some("shop"));
+    }
+}
