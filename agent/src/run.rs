@@ -474,6 +474,11 @@ fn constants(
         support: ContainerSupport {
             abilities: abilities::supported(&context.isolation, context.docker.is_some()),
             assigns_gpus: context.gpus.is_some(),
+            docker_networks: context
+                .docker
+                .as_ref()
+                .map(|it| it.networks.clone())
+                .unwrap_or_default(),
         },
         waiting_status_bytes_max: flags.updates.max_waiting_status_bytes,
     }

@@ -12,6 +12,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Serialize;
 
+use crate::AgentFlags;
+use crate::containerizer::docker;
 use crate::containerizer::gc::sandboxes;
 use crate::containerizer::launcher::markers::{CONTAINER, WORK_DIR, WORK_DIR_ID};
 use crate::containerizer::launcher::strays::Environment;
@@ -74,6 +76,25 @@ pub fn stop_tasks(work_dir: &Path, grace: Duration) -> anyhow::Result<()> {
         remaining.into_values().collect::<Vec<_>>().join(", ")
     );
     Ok(())
+}
+
+/// Removes the Docker containers of an agent with these flags, whose work directory is about to be deleted.
+///
+/// # Errors
+/// When some may be left.
+pub fn remove_docker_containers(flags: &AgentFlags) -> anyhow::Result<()> {
+    let work_dir = &flags.work_dir;
+    let unreadable = || unreadable_message(work_dir);
+    if !flags.docker.is_on() || !work_dir.try_exists().with_context(unreadable)? {
+        return Ok(());
+    }
+    let root = work_dir.canonicalize().with_context(unreadable)?;
+    let work_dir_id = mountinfo::directory_id(&root).with_context(unreadable)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let removal = runtime.block_on(docker::remove_containers(flags, &work_dir_id));
+    removal.context("Docker containers may be left; look for them with 'docker ps --all'")
 }
 
 /// Signals all shims, and returns those that still run after `timeout`.

@@ -33,7 +33,13 @@ pub(crate) fn supported(isolation: &Isolation, has_docker: bool) -> BTreeSet<Abi
         abilities.insert(Ability::Limits);
     }
     if has_docker {
-        abilities.extend([Ability::Docker, Ability::DockerExecutors, Ability::Images]);
+        abilities.extend([
+            Ability::Docker,
+            Ability::DockerExecutors,
+            Ability::Images,
+            Ability::VolumeDrivers,
+            Ability::MemberNetworks,
+        ]);
     }
     if !isolation.has_explicit_isolators() {
         // Without `--isolation`, the agent accepts tasks that set rlimits, capabilities, seccomp or IPC, and ignores

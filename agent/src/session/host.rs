@@ -14,7 +14,7 @@ use regency_types::AgentId;
 use crate::containerizer::checks::Checks;
 use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::launcher::PreparedShim;
-use crate::containerizer::tasks::{MemberRef, OutputFileError, Tasks};
+use crate::containerizer::tasks::{OutputFileError, TaskPart, Tasks};
 use crate::containerizer::volumes::VolumeError;
 
 /// A host that runs processes. Results of its operations arrive later, each as a
@@ -26,13 +26,13 @@ pub(crate) trait Host: Send {
     /// Prepares everything that a task needs, and a process that waits for [`Self::run_command`].
     fn prepare(&mut self, agent_id: AgentId, launch: Launch, framework_info: Bytes);
 
-    /// As [`Self::prepare`], for the member `id` of a launch.
-    fn prepare_member(
+    /// As [`Self::prepare`], for the process `id` of a launch with members.
+    fn prepare_part(
         &mut self,
         agent_id: AgentId,
         id: LaunchId,
         launch: Launch,
-        member: MemberRef,
+        part: TaskPart,
         framework_info: Bytes,
     );
 
@@ -128,16 +128,16 @@ impl Host for LocalHost {
         self.tasks.prepare(agent_id, launch, framework_info);
     }
 
-    fn prepare_member(
+    fn prepare_part(
         &mut self,
         agent_id: AgentId,
         id: LaunchId,
         launch: Launch,
-        member: MemberRef,
+        part: TaskPart,
         framework_info: Bytes,
     ) {
         self.tasks
-            .prepare_member(agent_id, id, launch, member, framework_info);
+            .prepare_part(agent_id, id, launch, part, framework_info);
     }
 
     fn prepare_built_in(

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use super::machine::SimulatedMachine;
 use crate::containerizer::gpus::VisibleGpus;
-use crate::containerizer::tasks::{MemberRef, OutputFileError, TaskEvent};
+use crate::containerizer::tasks::{OutputFileError, TaskEvent, TaskPart};
 use crate::containerizer::volumes::VolumeError;
 use crate::session::host::Host;
 
@@ -164,7 +164,7 @@ impl Host for SimulatedHost {
         });
     }
 
-    fn prepare_member(&mut self, _: AgentId, id: LaunchId, _: Launch, _: MemberRef, _: Bytes) {
+    fn prepare_part(&mut self, _: AgentId, id: LaunchId, _: Launch, _: TaskPart, _: Bytes) {
         self.fail_launch(id);
     }
 

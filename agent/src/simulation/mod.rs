@@ -60,7 +60,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         discovery: Arc::default(),
         support: ContainerSupport {
             abilities: abilities::supported(&Isolation::measuring(), has_docker),
-            assigns_gpus: false,
+            ..ContainerSupport::default()
         },
         waiting_status_bytes_max: flags.updates.max_waiting_status_bytes,
     };

@@ -40,4 +40,6 @@ pub(crate) struct ContainerSupport {
     /// The abilities that the agent advertises to the masters.
     pub(crate) abilities: BTreeSet<Ability>,
     pub(crate) assigns_gpus: bool,
+    /// The names of Docker's networks; empty while they are unknown.
+    pub(crate) docker_networks: tokio::sync::watch::Sender<Vec<String>>,
 }

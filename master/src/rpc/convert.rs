@@ -108,6 +108,14 @@ pub(super) fn unbound_ports(message: &wire::Faults) -> Result<Option<Vec<u16>>, 
     ports.collect::<Result<Vec<_>, _>>().map(Some)
 }
 
+/// The Docker networks of an agent; none if they would bloat its record.
+pub(super) fn docker_networks(message: &wire::Faults) -> &[String] {
+    const BYTES_MAX: usize = 1024;
+    let names = &message.docker_networks;
+    let bytes: usize = names.iter().map(|name| name.len() + 1).sum();
+    if bytes <= BYTES_MAX { names } else { &[] }
+}
+
 /// Reads an Attach.
 ///
 /// # Errors
@@ -140,6 +148,7 @@ pub(crate) fn attach(message: wire::Attach) -> Result<AttachRequest, MessageErro
     };
     let fault_report = message.faults.unwrap_or_default();
     spec.set_faults(faults(&fault_report)?);
+    spec.set_docker_networks(docker_networks(&fault_report));
     spec.set_discovery(unbound_ports(&fault_report)?.as_deref());
     Ok(AttachRequest {
         cluster: non_empty(&message.cluster_id)

@@ -14,7 +14,7 @@ use regency_wire::upstreams::BoundUpstreams;
 use super::Docker;
 use super::arguments::{Arguments, MesosImage};
 use super::image::{self, PullPolicy, pull_if_needed};
-use super::{gateway, log_limit};
+use super::{driver_volumes, gateway, log_limit};
 use crate::containerizer::launcher::{LaunchContext, SetupError, ShimFolder};
 use crate::containerizer::volumes::VolumePlan;
 use crate::os::files;
@@ -88,6 +88,7 @@ pub(crate) async fn create(
         owner: launch.owner,
         output: context.output_limits,
         is_interactive: launch.arguments.is_interactive,
+        network_owner: launch.arguments.network_owner,
     })
 }
 
@@ -138,6 +139,10 @@ async fn pull_and_create(
     launch: &DockerLaunch,
     upstreams: &BoundUpstreams,
 ) -> anyhow::Result<String> {
+    for volume in &launch.arguments.driver_volumes {
+        let _step = context.steps.begin(StepKind::Prepare, id);
+        driver_volumes::provide(&docker.client, volume).await?;
+    }
     let pull = context.steps.begin(StepKind::Fetch, id);
     pull_if_needed(context, docker, folder, launch).await?;
     drop(pull);

@@ -24,6 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Launches wait for a daemon that restarts, so a shorter outage is no fault.
 const FAULT_AFTER: Duration = Duration::from_secs(5);
+/// Between two listings of its networks. Each change costs the masters an entry, and may rescind the agent's offers.
+const NETWORKS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Polls the daemon until the agent ends.
 pub(crate) async fn watch(
@@ -34,6 +36,7 @@ pub(crate) async fn watch(
     let mut collector = OrphanCollector::default();
     // `None` until a poll has succeeded. A daemon that has never responded does not get the delay of `FAULT_AFTER`.
     let mut last_reachable_at: Option<Instant> = None;
+    let mut networks_due = Instant::now();
     loop {
         let poll = poll_daemon(&context, &docker, &mut collector, &view_requests).await;
         record_reachability(&docker, &poll);
@@ -44,6 +47,10 @@ pub(crate) async fn watch(
             _ => None,
         };
         context.faults.set(Fault::DockerUnreachable, cause);
+        if poll.is_ok() && networks_due <= Instant::now() {
+            networks_due = Instant::now() + NETWORKS_INTERVAL;
+            list_networks(&docker).await;
+        }
         let polled_at = Instant::now();
         // After a failed poll, this is the pause before the next poll. Otherwise it is the pause before the first
         // probe.
@@ -81,6 +88,20 @@ async fn poll_daemon(
         let _ = docker.predecessors_removed.set(());
     }
     collector.collect(context, docker, view_requests).await
+}
+
+/// Records the daemon's networks, by which a plan warns of a missing one.
+async fn list_networks(docker: &Docker) {
+    let list = ["network", "ls", "--format", "{{.Name}}"];
+    match docker.client.call(list).await {
+        Ok(output) => {
+            let names = String::from_utf8_lossy(&output);
+            docker
+                .networks
+                .send_replace(names.lines().map(str::to_owned).collect());
+        }
+        Err(error) => tracing::warn!(%error, "cannot list Docker's networks"),
+    }
 }
 
 /// Records whether the daemon is reachable, and logs a change.

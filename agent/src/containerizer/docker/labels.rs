@@ -13,7 +13,7 @@ pub(super) const NETWORK: &str = "regency.agent-network";
 const WORK_DIR: &str = "regency.agent-work-dir";
 /// The work directory as identified by [`crate::os::mountinfo::directory_id`]; releases before 0.3.0 do not set
 /// this label.
-const WORK_DIR_ID: &str = "regency.agent-work-dir-id";
+pub(super) const WORK_DIR_ID: &str = "regency.agent-work-dir-id";
 /// The container's id, as the agent gave it.
 pub(super) const CONTAINER: &str = "regency.container-id";
 

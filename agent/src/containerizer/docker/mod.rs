@@ -8,7 +8,7 @@
 //!
 //! * [`arguments`]: the options of `docker create`. [`labels`]: the labels that mark this agent's containers.
 //! * [`policy`]: the operator's restrictions on tasks.
-//! * [`create`]: `docker create`, with the [`image`], the [`config`] for its pull, and the [`log_limit`].
+//! * [`create`]: `docker create`, with the [`image`], the [`config`] for its pull, the [`driver_volumes`] and the [`log_limit`].
 //! * [`describe`]: the container's details in status updates. [`gateway`]: its way to stable ports and VIPs.
 //! * [`checks`]: check commands in it. [`shares`]: its CPU and memory. [`grace`]: its default kill grace period.
 //! * [`daemon`]: polling of the daemon. [`orphans`]: removal of leftover containers.
@@ -21,6 +21,7 @@ mod config;
 mod create;
 pub(crate) mod daemon;
 mod describe;
+mod driver_volumes;
 pub(crate) mod gateway;
 mod grace;
 mod image;
@@ -38,7 +39,7 @@ use std::time::Duration;
 use anyhow::Context;
 use regency_agent_core::ContainerId;
 use regency_wire::v1::ResourceStatistics;
-use tokio::sync::SetOnce;
+use tokio::sync::{SetOnce, watch};
 
 use create::read_spec_in;
 pub(crate) use create::{DockerLaunch, create, read_inspect_output, read_spec, write_spec};
@@ -77,6 +78,8 @@ pub(crate) struct Docker {
     is_required: bool,
     /// Set once no container of an earlier agent with the same address or work directory runs.
     pub(crate) predecessors_removed: SetOnce<()>,
+    /// The names of the daemon's networks; empty while they are unknown.
+    pub(crate) networks: watch::Sender<Vec<String>>,
     /// The mount point of the cgroup file systems.
     cgroups: PathBuf,
     /// Name servers of containers that bring none.
@@ -121,6 +124,7 @@ impl Docker {
                 .unwrap_or_else(|| default_cgroup_parent(&flags.isolation.cgroups_root)),
             is_required: docker_flags.docker_required,
             predecessors_removed: SetOnce::new(),
+            networks: watch::Sender::default(),
             cgroups: flags.isolation.cgroups_hierarchy.clone(),
             dns: docker_flags.default_container_dns.clone(),
             is_unreachable: AtomicBool::new(false),
@@ -141,6 +145,14 @@ impl Docker {
             context.isolation.has(Isolator::CgroupsCpu) && !self.cgroup_parent.is_empty();
         shares_cpu.then_some(&self.cgroup_parent)
     }
+}
+
+/// Removes the containers of the work directory that `work_dir_id` identifies, running or not.
+///
+/// # Errors
+/// If one may be left.
+pub(crate) async fn remove_containers(flags: &AgentFlags, work_dir_id: &str) -> anyhow::Result<()> {
+    Ok(orphans::remove_all(&client_from_flags(flags)?, work_dir_id).await?)
 }
 
 fn client_from_flags(flags: &AgentFlags) -> anyhow::Result<DockerClient> {

@@ -11,7 +11,9 @@ use regency_agent_core::{DurableState, ExecutorPhase, TaskPhase};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Docker;
-use super::labels::{ADDRESS, CONTAINER, EPOCH, NETWORK, location_labels, loopback_network};
+use super::labels::{
+    ADDRESS, CONTAINER, EPOCH, NETWORK, WORK_DIR_ID, location_labels, loopback_network,
+};
 use crate::containerizer::launcher::LaunchContext;
 use crate::metrics;
 use crate::shim::docker::client::CallError;
@@ -69,6 +71,20 @@ pub(super) async fn remove_predecessors(
                 remove_predecessor(client, &container).await?;
             }
         }
+    }
+    Ok(())
+}
+
+/// Removes all containers of a work directory, which `work_dir_id` identifies.
+///
+/// # Errors
+/// If one may be left.
+pub(super) async fn remove_all(client: &DockerClient, work_dir_id: &str) -> Result<(), CallError> {
+    let ids = ids_with_label(client, WORK_DIR_ID, work_dir_id).await?;
+    for ids in Vec::from_iter(&ids).chunks(INSPECTED_MAX) {
+        let call = ["rm", "--force", "--volumes"].into_iter();
+        let call = Vec::from_iter(call.chain(ids.iter().map(|id| id.as_str())));
+        client.call(call).await?;
     }
     Ok(())
 }

@@ -112,6 +112,17 @@ impl DockerPolicy {
         }
     }
 
+    /// Refuses the options of a volume where the parameter `mount` with this value would be refused: drivers such as
+    /// `local` mount any path of the host that their options name (reference of `docker volume create`).
+    pub(super) fn check_driver_options(&self, volume: &str, mount: &str) -> anyhow::Result<()> {
+        match self.refusal("mount", mount) {
+            Some(reason) => Err(anyhow!(
+                "'container.volumes': the options of '{volume}' count as the Docker parameter 'mount', which is refused: {reason}"
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Refuses the name of a network that joins another container (`container:ID`), if an allowlist does not allow it.
     pub(super) fn check_network_name(&self, name: &str) -> anyhow::Result<()> {
         let joins_container = name.contains(':');

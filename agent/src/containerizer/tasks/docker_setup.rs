@@ -16,7 +16,7 @@ use super::sandbox::{self, SandboxLink, SandboxPlan};
 use super::spec::{Runnable, TaskSetup, confinement, owner_for};
 use super::{environment, grants, output_file};
 use crate::containerizer::docker::arguments::{
-    self, ContainerSettings, EnvOptions, MesosImage, is_docker,
+    self, ContainerSettings, EnvOptions, MesosImage, NetworkRole, is_docker,
 };
 use crate::containerizer::docker::{self, Docker, DockerLaunch, PullPolicy};
 use crate::containerizer::isolation::Grant;
@@ -45,6 +45,7 @@ struct Workload {
     kill_after: Option<std::time::Duration>,
     /// The name and value of the variable that tells a task the path of its output file, if it has one.
     output_variable: Option<(String, String)>,
+    network_role: NetworkRole,
 }
 
 fn docker_of(context: &LaunchContext) -> Result<&Docker, SpecError> {
@@ -73,6 +74,7 @@ pub(super) fn task_setup(
         output_directory: task_process.output_directory.clone(),
         kill_after: task_process.kill_after(),
         output_variable: output_file::variable(&task, Path::new(arguments::SANDBOX))?,
+        network_role: task_process.network_role.clone(),
     };
     setup(context, workload, &framework, task)
 }
@@ -95,6 +97,7 @@ pub(super) fn executor_setup(
         output_directory: None,
         kill_after: None,
         output_variable: None,
+        network_role: NetworkRole::Owner,
         grant: grants::for_executor(executor, &info)?,
         variables: environment::for_docker_executor(context, agent_id, id, executor),
         secrets: environment::token(context, id, executor)
@@ -212,6 +215,7 @@ fn container_settings(
         gpus: context.visible_gpus(workload.container),
         dns: docker.dns.clone(),
         policy: docker.policy.clone(),
+        network_role: workload.network_role.clone(),
     }
 }
 

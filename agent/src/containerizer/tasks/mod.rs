@@ -61,7 +61,7 @@ use spec::TaskSetup;
 pub(crate) use event::TaskEvent;
 pub(crate) use grants::adopt as adopt_grants;
 pub(crate) use output_file::OutputFileError;
-pub(crate) use part::MemberRef;
+pub(crate) use part::{MemberRef, TaskPart};
 #[cfg(test)]
 pub(crate) use recover::tests::started as started_for_test;
 pub(crate) use recover::{recover_processes, remove_unused_shim_folders, running_containers};
@@ -120,21 +120,28 @@ impl Tasks {
         let id = launch.id.clone();
         let container = launch.container;
         self.spawn_preparation(id, container, move |context| {
-            spec::task_setup(context, &agent_id, &launch, None, &framework_info)
+            spec::task_setup(
+                context,
+                &agent_id,
+                &launch,
+                TaskPart::default(),
+                &framework_info,
+            )
         });
     }
 
-    /// As [`Self::prepare`], for the member `id` of a launch.
-    pub(crate) fn prepare_member(
+    /// As [`Self::prepare`], for the process `id` of a launch with members.
+    pub(crate) fn prepare_part(
         &mut self,
         agent_id: AgentId,
         id: LaunchId,
         launch: Launch,
-        member: MemberRef,
+        part: TaskPart,
         framework_info: Bytes,
     ) {
-        self.spawn_preparation(id, member.container, move |context| {
-            spec::task_setup(context, &agent_id, &launch, Some(member), &framework_info)
+        let container = part.member.map_or(launch.container, |it| it.container);
+        self.spawn_preparation(id, container, move |context| {
+            spec::task_setup(context, &agent_id, &launch, part, &framework_info)
         });
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use prost::Message as _;
 use regency_agent_core::{ContainerId, DurableState, Launch, LaunchId, Task};
 use regency_types::AgentId;
-use regency_wire::abilities::has_image;
+use regency_wire::abilities::{has_image, has_own_network};
 use regency_wire::config_files::SANDBOX_VARIABLE;
 use regency_wire::members::{self, SHARED_DIRECTORY, SHARED_VARIABLE};
 use regency_wire::v1::task_extension::Member;
@@ -19,7 +19,8 @@ use regency_wire::v1::{self, container_info};
 use regency_wire::{expansion, upstreams};
 
 use super::config_files::ConfigFiles;
-use crate::containerizer::docker::arguments::{SANDBOX, is_docker};
+use crate::containerizer::docker::arguments::{NetworkRole, SANDBOX, is_docker};
+use crate::containerizer::docker::docker_name;
 use crate::containerizer::docker::gateway::UPSTREAM_HOST_MARK;
 use crate::containerizer::launcher::command::SpecError;
 use crate::store::work_dir::Paths;
@@ -49,6 +50,42 @@ impl MemberRef {
     }
 }
 
+/// The place of one process among those of its task. The default is the command of a task without members.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct TaskPart {
+    /// `None` for the task's own command.
+    pub(crate) member: Option<MemberRef>,
+    first_sidecar: Option<MemberRef>,
+}
+
+impl TaskPart {
+    pub(crate) fn new(task: &Task, member: Option<MemberRef>) -> Self {
+        let mut members = task.members().iter().enumerate();
+        let first = members.find(|(_, it)| it.spec.is_sidecar);
+        let first_sidecar = first.map(|(index, it)| MemberRef {
+            index,
+            container: it.container,
+        });
+        Self {
+            member,
+            first_sidecar,
+        }
+    }
+
+    /// Its role on a network of Docker. Init steps come before sidecars in the list of members.
+    pub(super) fn network_role(self) -> NetworkRole {
+        let index = self.member.map(|it| it.index);
+        match self.first_sidecar {
+            Some(first) if index == Some(first.index) => NetworkRole::Owner,
+            Some(first) if index.is_none_or(|it| it > first.index) => {
+                NetworkRole::Joiner(docker_name(first.container))
+            }
+            _ if index.is_some() => NetworkRole::Step,
+            _ => NetworkRole::Owner,
+        }
+    }
+}
+
 /// One process of a task.
 pub(super) struct TaskProcess {
     /// The launch of its task, with the container id of this process.
@@ -58,6 +95,7 @@ pub(super) struct TaskProcess {
     /// The place of its outputs in the sandbox, for a member.
     pub(super) output_directory: Option<PathBuf>,
     pub(super) files: ConfigFiles,
+    pub(super) network_role: NetworkRole,
 }
 
 impl TaskProcess {
@@ -74,6 +112,7 @@ impl TaskProcess {
             sandbox: paths.sandbox_of(agent, launch),
             output_directory: None,
             files: ConfigFiles::default(),
+            network_role: NetworkRole::Owner,
         };
         // The field `regency`, which Mesos lacks, has the task's config files and members.
         if task_process.task.regency.is_none() {
@@ -93,6 +132,14 @@ impl TaskProcess {
             task_process.set_request_and_adjust_limit("mem", extension.mem());
         }
         Ok(task_process)
+    }
+
+    /// Gives it its role in the network of its task, if Docker makes one.
+    pub(super) fn placed_as(mut self, part: TaskPart) -> Self {
+        if self.task.container.as_ref().is_some_and(has_own_network) {
+            self.network_role = part.network_role();
+        }
+        self
     }
 
     pub(super) fn has_image(&self) -> bool {

@@ -13,7 +13,7 @@ use regency_wire::upstreams::{self, BoundUpstreams};
 use regency_wire::{members, resources, v1};
 
 use super::config_files::ConfigFiles;
-use super::part::{MemberRef, TaskProcess};
+use super::part::{MemberRef, TaskPart, TaskProcess};
 use super::sandbox::{self, SandboxPlan};
 use super::{docker_setup, environment, grants, output_file};
 use crate::containerizer::docker;
@@ -64,15 +64,18 @@ pub(super) fn task_setup(
     context: &LaunchContext,
     agent_id: &AgentId,
     launch: &Launch,
-    member: Option<MemberRef>,
+    part: TaskPart,
     framework_info: &[u8],
 ) -> Result<TaskSetup, SpecError> {
-    let main = TaskProcess::new(&context.paths, agent_id, launch, None)?;
+    let member = part.member;
+    // Its network matters only if it is the process to prepare.
+    let main = TaskProcess::new(&context.paths, agent_id, launch, None)?.placed_as(part);
     let mut setup = process_setup(context, agent_id, &main, framework_info)?;
     let members = main.task.members();
     // A member shares the sandbox plan and the URIs of its task; only the thing to run differs.
     if member.is_some() {
-        let task_process = TaskProcess::new(&context.paths, agent_id, launch, member)?;
+        let task_process =
+            TaskProcess::new(&context.paths, agent_id, launch, member)?.placed_as(part);
         setup.runnable = process_setup(context, agent_id, &task_process, framework_info)?.runnable;
     }
     // Members start in the order of the list, and the task's own command starts last.

@@ -20,7 +20,7 @@ use std::path::Path;
 
 pub(crate) use error::VolumeSetupError;
 pub(crate) use parse::{
-    Source, Volume, VolumeConsumer, nested_persistent_volumes, parse_volumes,
+    DockerVolume, Source, Volume, VolumeConsumer, nested_persistent_volumes, parse_volumes,
     redirect_into_persistent_volume,
 };
 pub(crate) use persistent::{VolumeError, destroy, persistent_volumes, recover, remove};

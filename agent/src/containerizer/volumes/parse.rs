@@ -6,6 +6,7 @@
 //! `redirect_into_persistent_volume` handles a source inside a persistent volume, and `nested_persistent_volumes` a
 //! source that contains some.
 
+use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use regency_wire::abilities::has_image;
@@ -42,10 +43,16 @@ pub(crate) enum Source {
     /// A secret, which is always read-only.
     Secret(SecretFile),
     /// A volume that Docker manages.
-    Docker {
-        driver: Option<String>,
-        name: String,
-    },
+    Docker(DockerVolume),
+}
+
+/// A named volume of Docker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct DockerVolume {
+    pub(crate) name: String,
+    pub(crate) driver: Option<String>,
+    /// For its driver, which gets them only when Docker creates the volume.
+    pub(crate) options: BTreeMap<String, String>,
 }
 
 impl Source {
@@ -58,7 +65,7 @@ impl Source {
             Self::Persistent(data) => Some(data.path().to_owned()),
             Self::InPersistent(data, path) => Some(join_path(data.path(), path)),
             Self::Secret(file) => Some(file.path(sandbox)),
-            Self::Docker { .. } => None,
+            Self::Docker(_) => None,
         }
     }
 }
@@ -200,6 +207,33 @@ fn parse_volume(
     })
 }
 
+fn parse_docker_volume(
+    volume: &v1::volume::source::DockerVolume,
+) -> Result<DockerVolume, InvalidField> {
+    const OPTIONS: &str = "source.docker_volume.driver_options";
+    if volume.name.is_empty() {
+        return invalid("source.docker_volume.name", "is empty");
+    }
+    let mut options = BTreeMap::new();
+    for option in volume.driver_options.iter().flat_map(|it| &it.parameter) {
+        let key = &option.key;
+        if key.is_empty() || key.contains('=') {
+            return invalid(
+                OPTIONS,
+                format!("has the key '{key:.100}', which is empty or has a '='"),
+            );
+        }
+        if options.insert(key.clone(), option.value.clone()).is_some() {
+            return invalid(OPTIONS, format!("has the key '{key:.100}' twice"));
+        }
+    }
+    Ok(DockerVolume {
+        name: volume.name.clone(),
+        driver: volume.driver.clone(),
+        options,
+    })
+}
+
 fn parse_source(
     index: usize,
     source: &v1::volume::Source,
@@ -215,10 +249,7 @@ fn parse_source(
             None => invalid("source.sandbox_path", "is missing"),
         },
         SourceType::DockerVolume => match (&source.docker_volume, consumer.is_docker()) {
-            (Some(volume), true) => Ok(Source::Docker {
-                driver: volume.driver.clone(),
-                name: volume.name.clone(),
-            }),
+            (Some(volume), true) => parse_docker_volume(volume).map(Source::Docker),
             (None, true) => invalid("source.docker_volume", "is missing"),
             _ => invalid(
                 "source.type",

@@ -323,7 +323,7 @@ impl VolumePlan {
                 Source::ParentSandbox(_) => super::executor_sandbox(sandbox),
                 Source::Persistent(data) | Source::InPersistent(data, _) => data.path(),
                 Source::Secret(_) => &source,
-                Source::Host(_) | Source::Docker { .. } => Path::new("/"),
+                Source::Host(_) | Source::Docker(_) => Path::new("/"),
             };
             Some(Mount {
                 checked_below: self
@@ -386,7 +386,7 @@ impl VolumePlan {
                     self.rules.ensure_host_path_exists(path)?;
                 }
             }
-            Source::Docker { .. } => {}
+            Source::Docker(_) => {}
         }
         Ok(())
     }

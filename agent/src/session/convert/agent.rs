@@ -28,6 +28,7 @@ pub(crate) fn to_master(
         Some(rpc::Faults {
             discovery: constants.discovery.report().to_wire(),
             names: constants.faults.names(),
+            docker_networks: constants.support.docker_networks.borrow().clone(),
         })
     };
     let message = match message {

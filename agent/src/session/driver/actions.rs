@@ -11,7 +11,7 @@ use regency_runtime::Clock;
 use regency_types::AgentId;
 
 use super::Driver;
-use crate::containerizer::tasks::MemberRef;
+use crate::containerizer::tasks::{MemberRef, TaskPart};
 use crate::session::executors;
 use crate::session::host::Host;
 
@@ -55,18 +55,16 @@ impl<H: Host> Driver<H> {
         {
             // `progress` tracks the init steps and sidecars, and exists only if the task has some.
             let has_members = task.progress.is_some();
-            if has_members {
-                // The driver assigns GPUs whenever it writes a checkpoint. A restarted agent may prepare the next
-                // process of such a task without writing one, so they are assigned here too.
-                self.host.assign_gpus(durable);
+            if !has_members {
+                return self.host.prepare(agent_id, launch, info);
             }
-            return match member {
-                Some(member) => {
-                    self.host
-                        .prepare_member(agent_id, id.clone(), launch, member, info)
-                }
-                None => self.host.prepare(agent_id, launch, info),
-            };
+            // The driver assigns GPUs whenever it writes a checkpoint. A restarted agent may prepare the next process
+            // of such a task without writing one, so they are assigned here too.
+            self.host.assign_gpus(durable);
+            let part = TaskPart::new(task, member);
+            return self
+                .host
+                .prepare_part(agent_id, id.clone(), launch, part, info);
         }
         self.prepare_executor_process(id);
     }

@@ -20,7 +20,7 @@ use super::client::CallError;
 use super::info::DaemonInfo;
 use super::inspect::{InspectedContainer, Phase};
 use super::kernel_log;
-use super::spec::DockerSpec;
+use super::spec::{DockerClient, DockerSpec};
 use crate::os::process::PidFd;
 use crate::shim::protocol::limit_file::limitation;
 use crate::shim::protocol::termination::Termination;
@@ -372,32 +372,54 @@ fn memory_limitation(limit_bytes: u64, status: i32) -> Limitation {
     limitation(LimitationKind::Memory, message, vec![mem])
 }
 
-/// Inspects the container; `None` when it no longer exists.
+/// Inspects the container; `None` when it no longer exists. While it runs, it has the addresses of the owner of its
+/// network, since Docker shows none for it.
 ///
 /// # Errors
 /// When Docker does not respond.
 pub(crate) async fn inspect(spec: &DockerSpec) -> Result<Option<InspectedContainer>, CallError> {
-    let DockerSpec {
-        client, container, ..
-    } = spec;
+    let Some(container) = inspect_by(&spec.client, "id", &spec.container).await? else {
+        return Ok(None);
+    };
+    if container.phase == Phase::Running
+        && let Some(name) = &spec.network_owner
+        && let Some(owner) = inspect_by(&spec.client, "name", name).await?
+    {
+        return container
+            .with_network_of(&owner)
+            .map(Some)
+            .map_err(unreadable);
+    }
+    Ok(Some(container))
+}
+
+/// `filter` is that of `docker ps` which takes `container`.
+async fn inspect_by(
+    client: &DockerClient,
+    filter: &str,
+    container: &str,
+) -> Result<Option<InspectedContainer>, CallError> {
     let inspection = client
         .call(["inspect", "--type", "container", container])
         .await;
-    match inspection.map(InspectedContainer::read) {
-        Ok(Ok(container)) => Ok(Some(container)),
-        Ok(Err(error)) => Err(CallError::Failed {
-            call: "inspect".to_owned(),
-            message: error.to_string(),
-        }),
+    match inspection {
+        Ok(text) => InspectedContainer::read(text).map(Some).map_err(unreadable),
         // The client fails in the same way for a missing container and for a missing daemon.
         Err(error) => {
-            let id = format!("id={container}");
-            let list_call = ["ps", "--all", "--quiet", "--filter", &id];
+            let filter = format!("{filter}={container}");
+            let list_call = ["ps", "--all", "--quiet", "--filter", &filter];
             match client.call(list_call).await {
                 Ok(output) if output.trim_ascii().is_empty() => Ok(None),
                 _ => Err(error),
             }
         }
+    }
+}
+
+fn unreadable(error: impl std::fmt::Display) -> CallError {
+    CallError::Failed {
+        call: "inspect".to_owned(),
+        message: error.to_string(),
     }
 }
 

@@ -196,6 +196,18 @@ impl InspectedContainer {
             .collect())
     }
 
+    /// The same container with the `NetworkSettings` of another, also in its text.
+    ///
+    /// # Errors
+    /// When one of them has no text.
+    pub(crate) fn with_network_of(&self, owner: &Self) -> serde_json::Result<Self> {
+        type Fields = serde_json::Map<String, serde_json::Value>;
+        let [mut own]: [Fields; 1] = serde_json::from_slice(&self.text)?;
+        let [mut other]: [Fields; 1] = serde_json::from_slice(&owner.text)?;
+        own.extend(other.remove_entry("NetworkSettings"));
+        Self::read(serde_json::to_vec(&[own])?)
+    }
+
     /// The control groups of its first process as `/proc` lists them, if this agent sees that process.
     pub(crate) fn cgroups(&self) -> Option<String> {
         let text = std::fs::read_to_string(format!("/proc/{}/cgroup", self.pid?)).ok()?;

@@ -47,6 +47,9 @@ pub(crate) struct DockerSpec {
     /// Whether the container has a standard input, which is to be closed immediately.
     #[serde(default)]
     pub(crate) is_interactive: bool,
+    /// The name of the container whose network namespace it joins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) network_owner: Option<String>,
 }
 
 impl ShimSpec for DockerSpec {

@@ -31,6 +31,7 @@ pub use self::groups::Group;
 use crate::app::ServicePorts;
 use crate::problems::orphan_message;
 use crate::rollout::AwaitedApps;
+use crate::volume::VolumeOwner;
 use crate::{Definition, Deployment, Error, Instance, PathId, Rights, Service, Version};
 
 /// The mark of one edit of a service. It equals only its own clones, so equal tokens mean an unchanged service.
@@ -92,6 +93,9 @@ pub struct Catalog {
     pub(crate) names_in_force: Arc<OnceLock<NameRegistry>>,
     /// The service ports of the newest definitions.
     pub(crate) service_ports: ServicePorts,
+    /// The owner of each external volume, by its name; `None` if that record is unreadable.
+    pub(crate) volume_owners: OrdMap<String, Option<VolumeOwner>>,
+    pub(crate) instances_with_external_volumes: OrdSet<TaskId>,
     /// The decoding error of each unreadable document, by its key.
     unreadable: OrdMap<String, String>,
     store_usage: StoreUsage,

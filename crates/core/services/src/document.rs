@@ -7,6 +7,7 @@
 //! | `services/app/ID@VERSION` | a definition with its rollout, or a deletion with the volumes that it destroys; the newest one counts |
 //! | `services/count/ID` | the count of an app with `autoscale`, and its last changes |
 //! | `services/volumes/ID` | the ledger of an app's volumes |
+//! | `services/external/NAME` | the owner of an external volume |
 //! | `services/review/ID` | the comparison of an app with the agents' reports after a restore |
 //! | `services/failures/ID` | the last failures of an app |
 //! | `services/group/ID` | the dependencies of a group |
@@ -15,8 +16,8 @@
 use std::fmt;
 
 use regency_state::{
-    DocumentWrite, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_FAILURE_HISTORY, FEATURE_LEVEL_ORPHANS,
-    State,
+    DocumentWrite, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_CONTAINERS,
+    FEATURE_LEVEL_FAILURE_HISTORY, FEATURE_LEVEL_ORPHANS, State,
 };
 use regency_workload::document::{self, DocumentKind, SERVICES_PREFIX};
 use regency_workload::store::Store;
@@ -26,7 +27,7 @@ use crate::failure_history::FailureHistory;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::service::ScaledCount;
-use crate::volume::VolumeLedger;
+use crate::volume::{VolumeLedger, VolumeOwner};
 use crate::{Deployment, Group, PathId, Version};
 
 /// The beginning of the keys of the versions of apps.
@@ -48,6 +49,11 @@ pub const DOCUMENT_KINDS: &[DocumentKind] = &[
         check: |it| Revision::decode(it).map(drop),
     },
     DocumentKind::new::<VolumeLedger>("services/volumes/", Store::Services, FEATURE_LEVEL_ORPHANS),
+    DocumentKind::new::<VolumeOwner>(
+        "services/external/",
+        Store::Services,
+        FEATURE_LEVEL_CONTAINERS,
+    ),
     DocumentKind::new::<RestoreReview>("services/review/", Store::Services, FEATURE_LEVEL_ORPHANS),
     DocumentKind::new::<ScaledCount>(
         "services/count/",
@@ -73,6 +79,7 @@ pub(crate) enum DocumentKey {
     App(PathId, Version),
     Count(PathId),
     Volumes(PathId),
+    VolumeOwner(String),
     Review(PathId),
     Failures(PathId),
     Group(PathId),
@@ -91,6 +98,7 @@ impl DocumentKey {
             }
             ("count", id) => Self::Count(PathId::new(id).ok()?),
             ("volumes", id) => Self::Volumes(PathId::new(id).ok()?),
+            ("external", name) => Self::VolumeOwner(name.to_owned()),
             ("review", id) => Self::Review(PathId::new(id).ok()?),
             ("failures", id) => Self::Failures(PathId::new(id).ok()?),
             ("group", id) => Self::Group(PathId::new(id).ok()?),
@@ -123,6 +131,7 @@ impl fmt::Display for DocumentKey {
             Self::App(id, version) => write!(f, "services/app{id}@{version}"),
             Self::Count(id) => write!(f, "services/count{id}"),
             Self::Volumes(id) => write!(f, "services/volumes{id}"),
+            Self::VolumeOwner(name) => write!(f, "services/external/{name}"),
             Self::Review(id) => write!(f, "services/review{id}"),
             Self::Failures(id) => write!(f, "services/failures{id}"),
             Self::Group(id) => write!(f, "services/group{id}"),

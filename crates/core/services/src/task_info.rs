@@ -87,10 +87,14 @@ impl InstanceLaunch<'_> {
     /// The task's container; `None` if the app's `container` has only persistent volumes.
     fn container(&self, container: &Container) -> Option<v1::ContainerInfo> {
         let secrets = &self.definition.app.secrets;
-        let mounts = container.volumes.iter().filter_map(|it| match &it.secret {
-            Some(key) => Some(secrets.mount(key, &it.container_path)),
-            // A volume without a host path is persistent. It is skipped, because the task gets it as a resource.
-            None => Some(it.mode.mount(it.host_path.as_ref()?, &it.container_path)),
+        let mounts = container.volumes.iter().filter_map(|it| {
+            let path = &it.container_path;
+            match (&it.secret, &it.external) {
+                (Some(key), _) => Some(secrets.mount(key, path)),
+                (_, Some(external)) => Some(external.mount(path, it.mode)),
+                // A volume without a host path is persistent. It is skipped, because the task gets it as a resource.
+                _ => Some(it.mode.mount(it.host_path.as_ref()?, path)),
+            }
         });
         let template = ContainerTemplate {
             secrets,

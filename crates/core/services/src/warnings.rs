@@ -3,8 +3,10 @@
 use regency_wire::config_files::{SANDBOX_VARIABLE, variables};
 use regency_wire::members::SHARED_VARIABLE;
 use regency_workload::constraint::Constraint;
+use regency_workload::missing_parts;
 use regency_workload::template::{Environment, upstream_variables};
 
+use crate::app::App;
 use crate::{Catalog, Definition, Deployment, PathId, Rights};
 
 /// Most warnings of one request; the others are counted.
@@ -20,11 +22,30 @@ impl Catalog {
     /// The warnings of one app.
     #[must_use]
     pub fn warnings(&self, definition: &Definition, rights: &dyn Rights) -> Vec<String> {
-        self.warnings_since(self, definition, rights)
+        self.lasting_warnings(self, definition, rights)
     }
 
-    /// The warnings of one app after a request that was planned on `before`.
+    /// The warnings of one app after a request that was planned on `before`. Some are guesses from its texts, or
+    /// concern only the change, and so are not part of its status.
     pub(crate) fn warnings_since(
+        &self,
+        before: &Self,
+        definition: &Definition,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
+        let app = &definition.app;
+        let mut warnings = self.lasting_warnings(before, definition, rights);
+        warnings.extend(missing_parts::dcos_warnings(&serde_json::json!(app)));
+        let earlier = before.definition(&app.id).map(|it| &it.app);
+        warnings.extend(missing_parts::network_warning(
+            &app.networks,
+            &self.newest_state,
+        ));
+        warnings.extend(external_volume_warnings(earlier, app));
+        warnings
+    }
+
+    fn lasting_warnings(
         &self,
         before: &Self,
         definition: &Definition,
@@ -129,6 +150,20 @@ impl Catalog {
             format!("it has {count} instances with one on each host, and there are {n_agents} agents, so its deployment will not end; for one on each agent, replace 'instances' by 'everyAgent: true'")
         })
     }
+}
+
+fn external_volume_warnings(earlier: Option<&App>, app: &App) -> Vec<String> {
+    let changed = app.external_volumes().filter(|(_, volume)| {
+        let before = earlier.and_then(|it| it.external_volume(&volume.name));
+        before.is_some_and(|it| it != *volume)
+    });
+    let mut warnings = Vec::from_iter(changed.map(|(_, volume)| {
+        format!("the options of its external volume '{}' change, but count only when Docker creates it; an agent that has it with other options refuses the instance", volume.name)
+    }));
+    if app.has_external_volumes() && app.has_own_unreachable_timeouts() {
+        warnings.push("its unreachableStrategy has no effect: an instance with an external volume is replaced only when it has ended, or its agent is marked gone".to_owned());
+    }
+    warnings
 }
 
 /// What a rollback has not taken back.

@@ -36,12 +36,16 @@
 //! | 21 | any command in a [`Command::Batch`] |
 //! | 22 | compressed entries; an update of a living instance is acknowledged when it is applied |
 //! | 23 | in documents, the application of an app or job, tokens from logins, and runs that their home cluster holds |
+//! | 24 | in documents, external volumes and their owners, and init steps and sidecars on Docker's networks |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 23;
+pub const FEATURE_LEVEL: u32 = 24;
+
+/// The level from which on apps have external volumes, and members on Docker's networks.
+pub const FEATURE_LEVEL_CONTAINERS: u32 = 24;
 
 /// The level from which on apps and jobs store their application, people and pipelines log in, and a home holds its runs in a peer.
 pub const FEATURE_LEVEL_DELIVERY: u32 = 23;

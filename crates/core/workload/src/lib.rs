@@ -10,7 +10,7 @@
 //! | [`stable_ports`] | the ports that lead to upstreams and VIPs |
 //! | [`before_deploy`], [`every_agent`] | what jobs, planner and scaler know of these fields of apps |
 //! | [`application`] | the name of what is applied together, and what it protects |
-//! | [`preview`] | the effect of a change before it is made |
+//! | [`preview`], [`missing_parts`] | the effect of a change before it is made, and what a definition will not find |
 //! | [`offers`], [`roles`], [`Call`] | their offers and scheduler calls |
 //! | [`restore`] | the phases after a restore, and the drains that it holds |
 //! | [`Rights`] | the interface to the ACLs |
@@ -26,6 +26,7 @@ pub mod explain;
 pub mod fit;
 pub mod framework;
 pub mod json;
+pub mod missing_parts;
 mod move_obstacle;
 pub mod offers;
 pub mod pattern;

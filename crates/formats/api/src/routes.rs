@@ -59,7 +59,8 @@ pub const EXEC_WAIT: &str = "/regency/exec/wait";
 pub const USAGE: &str = "/regency/usage";
 /// `GET` with the id of an app appended: its [`VersionList`](crate::plan::VersionList).
 pub const VERSIONS: &str = "/regency/versions";
-/// `GET`: a [`VolumeList`](crate::volumes::VolumeList). `DELETE` with a name appended destroys one.
+/// `GET`: a [`VolumeList`](crate::volumes::VolumeList). `DELETE` with a name appended destroys one, and
+/// `POST` with `NAME/release` frees the name of an external one.
 pub const VOLUMES: &str = "/regency/volumes";
 
 /// `GET`: a [`SecretList`](crate::secrets::SecretList). With a name appended, `PUT`: a

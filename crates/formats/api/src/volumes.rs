@@ -5,12 +5,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::short_id;
 
-/// The persistent volumes of a cluster.
+/// The volumes of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct VolumeList {
-    /// Those of apps first, in the order of their ids.
+    /// The persistent ones: those of apps first, in the order of their ids.
     pub volumes: Vec<Volume>,
+    /// The external volumes of apps, in the order of their names.
+    pub external: Vec<ExternalVolume>,
+}
+
+/// The name of a volume of a Docker driver, with its owner.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "ExternalVolumeStatus")]
+pub struct ExternalVolume {
+    /// Its name in Docker.
+    pub name: String,
+    /// The app that the name belongs to, which may be removed; null if that record is unreadable.
+    pub app: Option<String>,
+    /// The role of that app.
+    pub role: Option<String>,
+    /// Whether that app still names it.
+    pub is_defined: bool,
+    /// The host of the instance that has it; null if none has.
+    pub hostname: Option<String>,
 }
 
 /// All volumes of one instance of an app, or one volume of another framework.

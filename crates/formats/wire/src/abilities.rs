@@ -9,7 +9,7 @@ mod needs;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-pub use self::needs::{has_image, needed_by_executor, needed_by_task};
+pub use self::needs::{has_image, has_own_network, needed_by_executor, needed_by_task};
 
 const WITH_DOCKER: &str = "--containerizers=docker,mesos";
 const WITH_NEWER_DOCKER: &str = "--containerizers=docker,mesos, in release 0.3.0 or later";
@@ -47,11 +47,15 @@ pub enum Ability {
     Members,
     /// Replaces `${NAME}` in variables, arguments and paths.
     Expansion,
+    /// Passes options to Docker's volume drivers, and uses several drivers in one container.
+    VolumeDrivers,
+    /// Gives the members of a task on a Docker network one network namespace.
+    MemberNetworks,
 }
 
 impl Ability {
     /// All of them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::Docker,
         Self::DockerExecutors,
         Self::Images,
@@ -67,6 +71,8 @@ impl Ability {
         Self::ConfigFiles,
         Self::Members,
         Self::Expansion,
+        Self::VolumeDrivers,
+        Self::MemberNetworks,
     ];
 
     /// Abilities that an agent announces without enforcing them, if it was started without `--isolation`. It accepts
@@ -95,6 +101,8 @@ impl Ability {
             Self::ConfigFiles => "config-files",
             Self::Members => "members",
             Self::Expansion => "expansion",
+            Self::VolumeDrivers => "volume-drivers",
+            Self::MemberNetworks => "member-networks",
         }
     }
 
@@ -118,6 +126,8 @@ impl Ability {
             Self::ConfigFiles => "'files'",
             Self::Members => "'init' or 'sidecars'",
             Self::Expansion => "'expand'",
+            Self::VolumeDrivers => "options for a volume driver, or several drivers",
+            Self::MemberNetworks => "'init' or 'sidecars' on a network of Docker",
         }
     }
 
@@ -126,6 +136,9 @@ impl Ability {
         match self {
             Self::Docker => Some(WITH_DOCKER),
             Self::DockerExecutors | Self::Images => Some(WITH_NEWER_DOCKER),
+            Self::VolumeDrivers | Self::MemberNetworks => {
+                Some("--containerizers=docker,mesos, in release 0.5.0 or later")
+            }
             Self::Volumes => Some("'filesystem/linux' in --isolation"),
             Self::Limits => Some("'cgroups/cpu,cgroups/mem' in --isolation"),
             Self::Rlimits => Some("'posix/rlimits' in --isolation"),

@@ -282,6 +282,11 @@ impl Cluster {
         }
         let dir = self.dir.clone();
         let survivors = tokio::task::spawn_blocking(move || reap::destroy_all(&dir)).await?;
+        for agent in &self.agents {
+            if let Err(error) = reap::remove_docker_containers(&agent.launch.argv).await {
+                tracing::warn!(agent = agent.id, "{error:#}");
+            }
+        }
         anyhow::ensure!(survivors.is_empty(), "cannot kill processes {survivors:?}");
         Ok(())
     }

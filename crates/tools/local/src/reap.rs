@@ -1,4 +1,4 @@
-//! Cleanup of the processes that a local cluster leaves behind: tasks survive their agents on purpose, and a master
+//! Cleanup of the processes and containers that a local cluster leaves behind: tasks survive their agents on purpose, and a master
 //! or agent may have been restarted by hand.
 //!
 //! Processes are identified by their command lines, which name directories of the cluster. No others are
@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -40,6 +41,25 @@ pub(crate) fn destroy_all(root: &Path) -> Vec<i32> {
     let mut survivors = kill_matching(root, is_member);
     survivors.extend(kill_matching(root, is_shim));
     survivors
+}
+
+/// Removes the Docker containers of the stopped agent with this command line, which alone knows their daemon.
+pub(crate) async fn remove_docker_containers(argv: &[String]) -> anyhow::Result<()> {
+    let (program, args) = argv.split_first().context("empty command line")?;
+    let may_use_docker = std::env::var_os("MESOS_CONTAINERIZERS").is_some()
+        || args.iter().any(|it| it.starts_with("--containerizers"));
+    if !may_use_docker {
+        return Ok(());
+    }
+    let mut command = tokio::process::Command::new(program);
+    let output = command
+        .args(args)
+        .arg("--remove-docker-containers")
+        .output()
+        .await?;
+    let message = String::from_utf8_lossy(&output.stderr);
+    anyhow::ensure!(output.status.success(), "{}", message.trim_end());
+    Ok(())
 }
 
 /// Selects the processes that belong to a directory.

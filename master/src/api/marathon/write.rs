@@ -202,6 +202,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
         Request::DeleteApp(_) => "delete_app",
         Request::Prune(_) => "prune_apps",
         Request::DestroyVolume(_) => "destroy_volume",
+        Request::ReleaseVolume(_) => "release_volume",
         Request::Kill(_, KillMode::Wipe) => "wipe_instances",
         Request::Kill(..) => "kill_instances",
         Request::CreateGroup(..) => "create_group",
@@ -212,7 +213,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
         Request::Cancel(_) => "cancel_deployment",
     };
     let object = match request {
-        Request::Cancel(id) | Request::DestroyVolume(id) => id.clone(),
+        Request::Cancel(id) | Request::DestroyVolume(id) | Request::ReleaseVolume(id) => id.clone(),
         _ => audit::abbreviated_list(&deployment.scope),
     };
     (action, object)

@@ -496,7 +496,7 @@ fn add_volume_routes(api: &mut RouteTable) {
     api.section(
         "volumes",
         Workload,
-        "Persistent volumes, with their owners.",
+        "Persistent and external volumes, with their owners.",
     );
     api.add("GET /regency/volumes list_volumes", "List volumes")
         .handler(volumes::list)
@@ -507,6 +507,17 @@ fn add_volume_routes(api: &mut RouteTable) {
     )
     .writes(|request| {
         Ok(Request::DestroyVolume(
+            request.path_value("volume").to_owned(),
+        ))
+    })
+    .returns::<DeploymentResult<'_>>(200)
+    .accepts_dry_run();
+    api.add(
+        "POST /regency/volumes/{volume}/release release_volume",
+        "Free the name of an external volume that its app no longer has",
+    )
+    .writes(|request| {
+        Ok(Request::ReleaseVolume(
             request.path_value("volume").to_owned(),
         ))
     })

@@ -234,7 +234,14 @@ impl WorkloadMaster {
             &json!({"format": 1, "value": ledger}).to_string(),
         )
         .await;
+        let owner = json!({"app": "/site/old", "user": "root", "role": "*"});
+        self.put(
+            "services/external/left",
+            &json!({"format": 1, "value": owner}).to_string(),
+        )
+        .await;
         let fixed = [
+            ("volumes/{volume}/release", "volumes/left/release"),
             ("{volume}", "site_web.1a2b3c4d"),
             ("promote/{app}", "promote/site/canary"),
             ("rollback/{app}", "rollback/site/created"),

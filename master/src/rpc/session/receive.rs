@@ -79,6 +79,8 @@ impl SessionDriver<'_> {
         match (convert::faults(faults), convert::unbound_ports(faults)) {
             (Ok(fault_names), Ok(unbound_ports)) => {
                 self.session.set_faults(fault_names);
+                self.session
+                    .set_docker_networks(convert::docker_networks(faults));
                 self.session.set_discovery(unbound_ports.as_deref());
                 Ok(())
             }

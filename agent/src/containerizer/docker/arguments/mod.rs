@@ -23,13 +23,14 @@ use regency_wire::v1;
 
 use self::limits::LimitRules;
 pub(crate) use self::mesos_image::MesosImage;
+pub(crate) use self::network::NetworkRole;
 pub(crate) use self::variables::{EnvOptions, Secrets};
 use super::PullPolicy;
 use super::policy::DockerPolicy;
 use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::isolation::ResourceLimits;
 use crate::containerizer::launcher::environment::{plain_variables, secret_variables};
-use crate::containerizer::volumes::Volume;
+use crate::containerizer::volumes::{DockerVolume, Volume};
 use crate::flags::ContainerDns;
 use crate::shim::protocol::confinement::Confinement;
 
@@ -62,6 +63,7 @@ pub(crate) struct ContainerSettings {
     /// Name servers of containers that bring none.
     pub(crate) dns: Option<ContainerDns>,
     pub(crate) policy: DockerPolicy,
+    pub(crate) network_role: NetworkRole,
 }
 
 /// The arguments and secrets for `docker create`.
@@ -70,8 +72,12 @@ pub(crate) struct Arguments {
     /// The arguments after `docker create`.
     pub(crate) list: Vec<String>,
     pub(crate) secrets: Secrets,
-    /// The network that the list names.
+    /// The Docker network that the container is on, by itself or through `network_owner`.
     pub(crate) network: String,
+    /// The name of the container whose network namespace it joins.
+    pub(crate) network_owner: Option<String>,
+    /// The volumes that must be created before it.
+    pub(crate) driver_volumes: Vec<DockerVolume>,
     /// The pull policy that the parameters set.
     pub(crate) pull: Option<PullPolicy>,
     pub(crate) platform: Option<String>,
@@ -168,18 +174,23 @@ pub(crate) fn for_task(
     list.extend(limits::task_options(task, settings, &parameters)?);
     let EnvOptions { options, secrets } = merge_variables(command, settings);
     list.extend(options);
-    list.extend(volumes::options(container, docker, settings)?);
-    list.extend(network::options(
-        container,
-        docker,
-        &task.resources,
-        &parameters,
-        settings.dns.as_ref(),
-    )?);
+    let volumes = volumes::options(container, docker, settings)?;
+    list.extend(volumes.options);
+    let role = &settings.network_role;
+    let dns = settings.dns.as_ref();
+    let network_options = network::options(container, docker, &task.resources, &parameters, dns)?;
+    list.extend(network_options.into_iter().filter(|it| role.allows(it)));
+    list.extend(role.owner().map(|it| format!("--network=container:{it}")));
     let (entrypoint, arguments) = command_line(command)?;
     list.extend(entrypoint.map(|program| format!("--entrypoint={program}")));
     list.push(format!("--name={}", settings.name));
-    list.extend(parameters.options.iter().cloned());
+    list.extend(
+        parameters
+            .options
+            .iter()
+            .filter(|it| role.allows(it))
+            .cloned(),
+    );
     // Last, so that no parameter can replace them.
     let labels = settings.labels.iter();
     list.extend(labels.map(|(name, value)| format!("--label={name}={value}")));
@@ -189,6 +200,8 @@ pub(crate) fn for_task(
         list,
         secrets,
         network: network::name(container, docker, &parameters)?.to_owned(),
+        network_owner: role.owner().cloned(),
+        driver_volumes: volumes.driver_volumes,
         pull: parameters.pull,
         platform: parameters.value("platform").map(str::to_owned),
         is_interactive: parameters.is_on("interactive") && !parameters.is_on("tty"),

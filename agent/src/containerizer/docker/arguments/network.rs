@@ -16,6 +16,63 @@ use crate::flags::ContainerDns;
 const HOST: &str = "host";
 const NONE: &str = "none";
 
+/// The options by which others reach a container.
+const INBOUND_OPTIONS: [&str; 4] = ["publish", "publish-all", "network-alias", "net-alias"];
+/// The other options that describe a network namespace. Docker refuses most of them beside `--network=container:ID`
+/// (`validateNetContainerMode` in `runconfig/hostconfig.go` of moby).
+const NAMESPACE_OPTIONS: [&str; 15] = [
+    "network",
+    "net",
+    "hostname",
+    "domainname",
+    "expose",
+    "dns",
+    "dns-search",
+    "dns-opt",
+    "dns-option",
+    "add-host",
+    "link",
+    "mac-address",
+    "ip",
+    "ip6",
+    "link-local-ip",
+];
+
+/// The part that a container has in the network of its task.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum NetworkRole {
+    /// It has the network as the task describes it: the first sidecar, or the command of a task without sidecars.
+    #[default]
+    Owner,
+    /// An init step, which is on that network alone and must get no requests.
+    Step,
+    /// It joins the namespace of the owner, whose container has this name.
+    Joiner(String),
+}
+
+impl NetworkRole {
+    pub(super) fn owner(&self) -> Option<&String> {
+        match self {
+            Self::Joiner(owner) => Some(owner),
+            Self::Owner | Self::Step => None,
+        }
+    }
+
+    /// Whether the container gets this option of its task, which has the form `--key=value`.
+    pub(super) fn allows(&self, option: &str) -> bool {
+        let (key, value) = option.split_once('=').unwrap_or((option, ""));
+        let key = key.trim_start_matches('-');
+        let is_inbound = INBOUND_OPTIONS.contains(&key);
+        let is_of_namespace =
+            NAMESPACE_OPTIONS.contains(&key) || (key == "sysctl" && value.starts_with("net."));
+        match self {
+            Self::Owner => true,
+            Self::Step => !is_inbound,
+            Self::Joiner(_) => !is_inbound && !is_of_namespace,
+        }
+    }
+}
+
 pub(super) fn options(
     container: &v1::ContainerInfo,
     docker: &DockerInfo,

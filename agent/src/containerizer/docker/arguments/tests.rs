@@ -231,9 +231,8 @@ fn volumes_are_paths_and_what_docker_knows() {
         &[
             "--volume=/srv:/srv:rw",
             r#"--mount=type=bind,"source=/w/t:1/c/own","target=/mnt/mesos/sandbox/data",readonly"#,
-            "--volume=v:/mnt/mesos/sandbox/data:ro",
+            r#"--mount=type=volume,"source=v","target=/mnt/mesos/sandbox/data","volume-driver=rexray",readonly"#,
             "--volume=/srv:/mnt/mesos/sandbox/data:ro,rslave",
-            "--volume-driver=rexray",
         ],
     );
     let driven = json!({"volumes": [volume(json!({"host_path": "v"}))]});
@@ -246,7 +245,70 @@ fn volumes_are_paths_and_what_docker_knows() {
         ],
     );
     let two = json!({"volumes": [volume(named("a")), volume(named("b"))]});
-    assert_refused(&task(none(), two, none()), "(a, b)");
+    let two = for_task(&task(none(), two, none()), &given()).expect("good");
+    assert_eq!(two.driver_volumes.len(), 2);
+}
+
+#[test]
+fn options_of_a_driver_stay_text_and_count_as_a_mount() {
+    let with_options = |options: Value| {
+        let named = json!({"name": "v", "driver_options": {"parameter": options}});
+        let source = json!({"type": "DOCKER_VOLUME", "docker_volume": named});
+        let volumes =
+            json!({"volumes": [{"mode": "RW", "container_path": "/d", "source": source}]});
+        task(none(), volumes, json!({"volume_driver": "local"}))
+    };
+    let option = json!({"key": "o", "value": "bind,\"source=/etc"});
+    let task = with_options(json!([option]));
+    assert_has(
+        &task,
+        &[
+            r#"--mount=type=volume,"source=v","target=/d","volume-driver=local","volume-opt=o=bind,""source=/etc""#,
+        ],
+    );
+    assert_refused(&with_options(json!([option, option])), "'o' twice");
+    let mut settings = given();
+    settings.policy.limits_host_paths = true;
+    let error = for_task(&task, &settings).expect_err("refused").to_string();
+    assert!(error.contains("--allowed-host-paths"), "{error}");
+}
+
+#[test]
+fn only_the_owner_of_a_network_describes_it() {
+    let parameters = [
+        ("add-host", "a:10.0.0.1"),
+        ("sysctl", "net.a=1"),
+        ("sysctl", "kernel.a=1"),
+        ("publish", "1:2"),
+    ];
+    let docker = json!({
+        "network": "BRIDGE",
+        "port_mappings": [{"host_port": 31000, "container_port": 80}],
+        "parameters": parameters.map(|(key, value)| json!({"key": key, "value": value})),
+    });
+    let task = task(none(), json!({"hostname": "h"}), docker);
+    let options = |network_role| {
+        let settings = ContainerSettings {
+            network_role,
+            ..given()
+        };
+        let mut all = for_task(&task, &settings).expect("good").list;
+        all.retain(|it| {
+            ["--network", "--host", "--publish", "--add-host", "--sysctl"]
+                .iter()
+                .any(|key| it.starts_with(key))
+        });
+        all.join(" ")
+    };
+    assert_eq!(options(NetworkRole::Owner).matches("--publish").count(), 2);
+    assert_eq!(
+        options(NetworkRole::Step),
+        "--network=bridge --hostname=h --add-host=a:10.0.0.1 --sysctl=net.a=1 --sysctl=kernel.a=1"
+    );
+    assert_eq!(
+        options(NetworkRole::Joiner("first".to_owned())),
+        "--network=container:first --sysctl=kernel.a=1"
+    );
 }
 
 #[test]

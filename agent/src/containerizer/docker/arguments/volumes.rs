@@ -1,9 +1,8 @@
 //! Volume and mount options of `docker create`.
 //!
-//! Named Docker volumes and host paths are passed with `--volume`, for which Docker creates a missing source. Files
-//! and directories that the agent provides, such as the sandbox and persistent volumes, are passed with `--mount`.
+//! Host paths, and named volumes without a driver or options of their own, are passed with `--volume`, for which Docker
+//! creates a missing source. All others are passed with `--mount`.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use regency_wire::v1;
@@ -12,17 +11,23 @@ use regency_wire::v1::mount_propagation::Mode as Propagation;
 
 use super::{ContainerSettings, SANDBOX};
 use crate::containerizer::volumes::{
-    Source, Volume, VolumeConsumer, nested_persistent_volumes, parse_volumes,
+    DockerVolume, Source, Volume, VolumeConsumer, nested_persistent_volumes, parse_volumes,
     redirect_into_persistent_volume,
 };
 
-/// Returns the options in this order: the task's volumes, the persistent volumes that lie within those, the sandbox,
-/// all persistent volumes at their own paths, and the volume driver.
+/// The volumes of a container, as Docker gets them.
+pub(super) struct VolumeOptions {
+    /// In this order: the task's volumes, the persistent volumes that lie within those, the sandbox, all persistent
+    /// volumes at their own paths, and the container's volume driver.
+    pub(super) options: Vec<String>,
+    pub(super) driver_volumes: Vec<DockerVolume>,
+}
+
 pub(super) fn options(
     container: &v1::ContainerInfo,
     docker: &DockerInfo,
     settings: &ContainerSettings,
-) -> anyhow::Result<Vec<String>> {
+) -> anyhow::Result<VolumeOptions> {
     let volumes = parse_volumes(
         container,
         VolumeConsumer::for_task(Some(container), settings.is_in_group),
@@ -32,12 +37,25 @@ pub(super) fn options(
         checked.map(|()| volume_option(name, volume, wire))
     };
     let mut options = Vec::new();
+    let mut driver_volumes = Vec::new();
     // The extra mounts for persistent volumes that lie within one of the task's volumes.
     let mut nested_mounts = Vec::new();
     // `wire` is the protobuf message from which `volume` was parsed.
     for (volume, wire) in volumes.iter().zip(&container.volumes) {
         let option = match (&volume.source, &wire.host_path) {
-            (Source::Docker { name, .. }, _) => named_volume(name, volume, wire)?,
+            (Source::Docker(named), _) if needs_driver(named) => {
+                let named = DockerVolume {
+                    driver: named.driver.clone().or(docker.volume_driver.clone()),
+                    ..named.clone()
+                };
+                let mount = driver_mount(&named, volume);
+                if !named.options.is_empty() {
+                    settings.policy.check_driver_options(&named.name, &mount)?;
+                }
+                driver_volumes.push(named);
+                format!("--mount={mount}")
+            }
+            (Source::Docker(named), _) => named_volume(&named.name, volume, wire)?,
             // With a volume driver, a relative host path is the name of a volume.
             (Source::OwnSandbox(_), Some(name)) if docker.volume_driver.is_some() => {
                 named_volume(name, volume, wire)?
@@ -70,25 +88,42 @@ pub(super) fn options(
     let persistent = settings.persistent.iter();
     options.extend(persistent.map(|volume| agent_volume_mount(volume, &settings.sandbox)));
 
-    // The container and each of its volumes may name a volume driver, but Docker accepts only one.
-    let mut drivers: BTreeSet<&str> = docker.volume_driver.as_deref().into_iter().collect();
-    for volume in &volumes {
-        if let Source::Docker { driver, .. } = &volume.source {
-            drivers.extend(driver.as_deref());
-        }
-    }
-    if drivers.len() > 1 {
-        let names = drivers.into_iter().collect::<Vec<_>>().join(", ");
-        return Err(anyhow::anyhow!(
-            "'container.volumes' name several drivers ({names}), and Docker takes one for a container"
-        ));
-    }
-    options.extend(
-        drivers
-            .first()
-            .map(|driver| format!("--volume-driver={driver}")),
+    let driver = docker.volume_driver.iter();
+    options.extend(driver.map(|driver| format!("--volume-driver={driver}")));
+    Ok(VolumeOptions {
+        options,
+        driver_volumes,
+    })
+}
+
+/// Mesos passes every name with `--volume`, where an absolute one is a path of the host whatever the driver is.
+fn needs_driver(volume: &DockerVolume) -> bool {
+    !volume.options.is_empty() || (volume.driver.is_some() && !volume.name.starts_with('/'))
+}
+
+/// The value of `--mount` for a volume of a driver. It repeats the options with which the volume was created, or else
+/// one that is pruned during the pull would come back as an empty folder.
+fn driver_mount(named: &DockerVolume, volume: &Volume) -> String {
+    let mut fields = vec![
+        "type=volume".to_owned(),
+        mount_field("source", &named.name),
+        mount_field("target", &container_path(volume).to_string_lossy()),
+    ];
+    fields.extend(
+        named
+            .driver
+            .iter()
+            .map(|it| mount_field("volume-driver", it)),
     );
-    Ok(options)
+    let options = named.options.iter();
+    fields.extend(options.map(|(key, value)| mount_field("volume-opt", &format!("{key}={value}"))));
+    fields.extend(volume.read_only.then(|| "readonly".to_owned()));
+    fields.join(",")
+}
+
+/// The value of `--mount` is a line of CSV (`MountOpt.Set` in `opts/mount.go` of docker/cli), so each field is quoted.
+fn mount_field(key: &str, value: &str) -> String {
+    format!("\"{key}={}\"", value.replace('"', "\"\""))
 }
 
 /// The `--volume` option for a named volume, or for a host path, which Docker creates if it is missing.
@@ -119,15 +154,10 @@ fn container_path(volume: &Volume) -> PathBuf {
     Path::new(SANDBOX).join(&volume.container_path)
 }
 
-/// The `--mount` option for a host path. The option is a line of CSV, so the paths are quoted: they may contain commas,
-/// and colons from task ids.
+/// The `--mount` option for a host path. Unlike `--volume`, it allows the colons of task ids.
 fn mount_option(from: &Path, to: &Path, read_only: bool) -> String {
-    let quoted = |key: &str, path: &Path| {
-        let path = path.to_string_lossy().replace('"', "\"\"");
-        format!("\"{key}={path}\"")
-    };
-    let source = quoted("source", from);
-    let target = quoted("target", to);
+    let source = mount_field("source", &from.to_string_lossy());
+    let target = mount_field("target", &to.to_string_lossy());
     let mode = if read_only { ",readonly" } else { "" };
     format!("--mount=type=bind,{source},{target}{mode}")
 }

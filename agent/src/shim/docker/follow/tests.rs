@@ -77,6 +77,7 @@ impl Docker {
             kill_after: None,
             owner: None,
             is_interactive: false,
+            network_owner: None,
             output: crate::shim::protocol::spec::OutputLimits::default(),
         };
         let start = Arc::new(StartCall::default());

@@ -240,6 +240,12 @@ mod campaigns {
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
+    fn an_external_volume_never_has_two_users() {
+        assert_holds(Profile::ExternalVolumes, 40);
+    }
+
+    #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn a_fault_that_lasts_for_hours_is_listed_throughout() {
         assert_holds(Profile::Lasting, 12);
     }
@@ -296,6 +302,7 @@ mod tests {
             has_check: true,
             is_unique_per_host: false,
             uses_discovery: false,
+            has_external_volume: false,
             application: None,
             depends_on_db: false,
             rolls_back: false,

@@ -130,6 +130,7 @@ const fn floors(profile: Profile) -> Floors {
             ("W7: the emptying of an agent", 10),
             ("W7: the success of a schedule", 10),
         ],
+        Profile::ExternalVolumes => &[("W3: an instance with an external volume starts", 100)],
         Profile::Sickness => &[
             ("F1: a launch is dropped", 100),
             ("F1: an agent is unfit", 250),
@@ -193,7 +194,11 @@ const fn histories_min(profile: Profile) -> u64 {
         | Profile::Applications
         | Profile::Together
         | Profile::Lasting => 100,
-        Profile::Contention | Profile::Discovery | Profile::Clusters | Profile::Sickness => 20,
+        Profile::Contention
+        | Profile::Discovery
+        | Profile::Clusters
+        | Profile::Sickness
+        | Profile::ExternalVolumes => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
     }
 }

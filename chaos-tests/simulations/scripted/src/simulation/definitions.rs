@@ -130,6 +130,7 @@ pub(super) struct AppSpec {
     /// Whether it has a port with a VIP, routes, an upstream, and a shutdown delay.
     pub(super) uses_discovery: bool,
     pub(super) application: Option<ApplicationFields>,
+    pub(super) has_external_volume: bool,
     /// Whether its owner has set times in `unreachableStrategy`.
     pub(super) replaces_unreachable: bool,
     pub(super) footprint: Footprint,
@@ -180,6 +181,13 @@ impl AppSpec {
                 app["cpus"] = json!(0.1);
                 app["container"] = json!({"type": "MESOS", "volumes": [{"containerPath": "data", "persistent": {"size": 10}}]});
             }
+            AppName::Billing if self.has_external_volume => {
+                let external = json!({"name": "bills", "options": {"dvdi/driver": "rexray"}});
+                app["container"] = json!({"docker": {"image": "billing"}, "volumes": [{"containerPath": "/data", "external": external}]});
+                // They must have no effect.
+                app["unreachableStrategy"] =
+                    json!({"inactiveAfterSeconds": 20, "expungeAfterSeconds": 60});
+            }
             AppName::Billing => app["labels"]["MARATHON_SINGLE_INSTANCE_APP"] = json!("true"),
         }
         if self.has_check {
@@ -218,6 +226,7 @@ impl fmt::Display for AppSpec {
             (self.name == AppName::Api, "autoscale"),
             (self.name == AppName::Db, "volume"),
             (self.name == AppName::Billing, "single instance"),
+            (self.has_external_volume, "external volume"),
             (self.fields().is_large, "a whole cpu"),
             (self.fields().has_members, "sidecar"),
             (self.fields().promotes_itself, "promotes itself"),

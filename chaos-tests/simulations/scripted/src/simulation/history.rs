@@ -71,6 +71,7 @@ impl World {
             | Profile::Guarantees
             | Profile::Discovery
             | Profile::Sickness
+            | Profile::ExternalVolumes
             | Profile::Applications
             | Profile::Together
             | Profile::Lasting

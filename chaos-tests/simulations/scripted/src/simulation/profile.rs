@@ -42,6 +42,8 @@ pub enum Profile {
     /// The histories of `mixed` with default delays after failures. Their faults then last for hours, beside an app that
     /// serves briefly and crashes.
     Lasting,
+    /// The histories of `mixed`, in which an external volume makes an app single instead of the label.
+    ExternalVolumes,
 }
 
 impl Profile {
@@ -58,6 +60,7 @@ impl Profile {
                 | Self::Applications
                 | Self::Clusters
                 | Self::Sickness
+                | Self::ExternalVolumes
                 | Self::Together
                 | Self::Lasting
         )
@@ -71,6 +74,7 @@ impl Profile {
             | Self::Discovery
             | Self::Applications
             | Self::Sickness
+            | Self::ExternalVolumes
             | Self::Together
             | Self::Lasting => &POOLS,
             Self::Contention => &SHARED_POOLS,

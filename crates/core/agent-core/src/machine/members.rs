@@ -277,7 +277,8 @@ fn next_process_to_start(task: &Task) -> Option<&LaunchId> {
     }
 }
 
-/// Terminates the task's command if it runs, or else the remaining members. Ends the task when nothing is left.
+/// Terminates the task's command if it runs, then the members but the first sidecar, and then that one: on a network of Docker
+/// the others have none without it. Ends the task when nothing is left.
 fn stop_remaining_processes(core: &mut Core, task_id: &LaunchId, cx: &mut Cx<'_>) {
     if let Some(process) = core.preparing_by_task.remove(task_id) {
         cx.act(Action::Abort(process));
@@ -287,11 +288,13 @@ fn stop_remaining_processes(core: &mut Core, task_id: &LaunchId, cx: &mut Cx<'_>
     let targets = if is_main_command_started {
         vec![task_id.clone()]
     } else {
-        task.members()
-            .iter()
-            .filter(|member| member.process().is_some())
-            .map(|member| member.id.clone())
-            .collect()
+        let running = task.members().iter().filter(|it| it.process().is_some());
+        let mut running: Vec<_> = running.map(|it| it.id.clone()).collect();
+        let first_sidecar = task.members().iter().find(|it| it.spec.is_sidecar);
+        if running.len() > 1 {
+            running.retain(|id| first_sidecar.is_none_or(|first| first.id != *id));
+        }
+        running
     };
     if targets.is_empty() {
         return end_stopped_task(core, task_id, cx);

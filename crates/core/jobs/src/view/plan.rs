@@ -5,7 +5,7 @@ use regency_api::plan::ChangePlan;
 use regency_planner::{Preemptor, Trial};
 use regency_state::State;
 use regency_workload::preview::{FieldBudget, author_change};
-use regency_workload::{Denial, RunAs};
+use regency_workload::{Denial, RunAs, missing_parts};
 
 use super::View;
 use crate::federation::ROOM_UNCHECKED_WARNING;
@@ -46,8 +46,11 @@ impl<'a> View<'a> {
                 action: if old.is_some() { "update" } else { "create" }.to_owned(),
                 obstacle,
                 preempts,
+                warnings: missing_parts::dcos_warnings(&serde_json::json!(new.job)),
                 ..ChangePlan::default()
             };
+            plan.warnings
+                .extend(missing_parts::network_warning(&new.job.run.networks, after));
             if let Some(old) = old
                 && self.reader.rights.may_view(Some(&old.run_as()))
             {

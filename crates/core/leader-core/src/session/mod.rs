@@ -295,6 +295,11 @@ impl Session {
         self.attach.spec.set_discovery(unbound_ports);
     }
 
+    /// Sets the Docker networks of the agent's machine. The next [`Input::Contact`] commits a change.
+    pub fn set_docker_networks(&mut self, names: &[String]) {
+        self.attach.spec.set_docker_networks(names);
+    }
+
     /// Returns the agent's id while it is attached.
     #[must_use]
     pub fn agent(&self) -> Option<&AgentId> {

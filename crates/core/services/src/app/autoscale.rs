@@ -6,7 +6,7 @@ use regency_workload::Violations;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{App, SINGLE_INSTANCE_LABEL};
+use super::App;
 
 const QUERY_BYTES_MAX: usize = 4096;
 const DELAY_SECONDS_MAX: u32 = 24 * 3600;
@@ -77,13 +77,12 @@ pub(super) fn validate(app: &App, violations: &mut Violations) {
             ),
         );
     }
-    if policy.max > 1 && app.has_single_instance_label() {
+    if policy.max > 1
+        && let Some(cause) = app.single_instance_cause()
+    {
         add(
             "/max",
-            &format!(
-                "got {}, expected 0 or 1 with the label {SINGLE_INSTANCE_LABEL}",
-                policy.max
-            ),
+            &format!("got {}, expected 0 or 1 with {cause}", policy.max),
         );
     }
     match (policy.cpu_percent, &policy.query, policy.target) {

@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::App;
+use super::external_volume::{self, ExternalVolume};
 use super::port::PortMapping;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -22,7 +23,7 @@ pub(crate) struct Container {
     /// Its ports on a bridge or a named network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) port_mappings: Option<Vec<PortMapping>>,
-    /// Directories of the host, persistent volumes and secret files.
+    /// Directories of the host, persistent and external volumes, and secret files.
     pub(crate) volumes: Vec<Volume>,
 }
 
@@ -39,6 +40,9 @@ pub(crate) struct Volume {
     /// Set for a volume that outlives the tasks of its instance.
     #[serde(skip_serializing_if = "Option::is_none")]
     persistent: Option<PersistentVolume>,
+    /// Set for a volume that a driver of Docker provides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) external: Option<ExternalVolume>,
     /// The secret that is the content of this file.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("x-opaque" = true))]
@@ -152,6 +156,7 @@ pub(super) fn validate(app: &App, violations: &mut Violations) {
         _ => {}
     }
     validate_volumes(container, violations);
+    external_volume::validate(app, violations);
 }
 
 fn validate_volumes(container: &Container, violations: &mut Violations) {
@@ -171,11 +176,15 @@ fn validate_volumes(container: &Container, violations: &mut Violations) {
         let sources = [
             volume.host_path.is_some(),
             volume.persistent.is_some(),
+            volume.external.is_some(),
             volume.secret.is_some(),
         ];
         let n_sources = sources.into_iter().filter(|is_set| *is_set).count();
         if n_sources != 1 {
-            add("", "needs either 'hostPath' or 'persistent' or 'secret'");
+            add(
+                "",
+                "needs either 'hostPath' or 'persistent' or 'external' or 'secret'",
+            );
         }
         let Some(persistent) = &volume.persistent else {
             continue;

@@ -8,11 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::Error;
 
 /// Fields that are refused unless they are empty. `*` stands for each member or element.
-pub(super) const UNSUPPORTED: [(&str, &str); 7] = [
-    (
-        "container/volumes/*/external",
-        "external volumes are not supported",
-    ),
+pub(super) const UNSUPPORTED: [(&str, &str); 6] = [
     (
         "container/volumes/*/persistent/constraints",
         "constraints on disks are not supported",
@@ -99,7 +95,19 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
             ports.iter().map(|port| json!({"port": port})).collect(),
         );
     }
+    drop_empty_external_volumes(app);
     translate_container_and_network(app)
+}
+
+/// Clients send an empty `external` with volumes of other kinds.
+fn drop_empty_external_volumes(app: &mut Map<String, Value>) {
+    let volumes = app
+        .get_mut("container")
+        .and_then(|it| it.get_mut("volumes"));
+    let volumes = volumes.and_then(Value::as_array_mut).into_iter().flatten();
+    for volume in volumes.filter_map(Value::as_object_mut) {
+        volume.retain(|field, value| field != "external" || !is_empty(value));
+    }
 }
 
 /// Moves `ipAddress`, `docker.network` and `docker.portMappings` to `networks` and `container.portMappings`.

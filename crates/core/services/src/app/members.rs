@@ -109,6 +109,16 @@ impl App {
         })
     }
 
+    /// Whether it has members, and a field or a Docker parameter names another network than the host's.
+    pub(crate) fn has_members_off_host_network(&self) -> bool {
+        let docker = self.container.iter().flat_map(|it| &it.docker);
+        let mut parameters = docker.flat_map(|it| &it.parameters);
+        self.member_fields().next().is_some()
+            && (self.network_mode() != NetworkMode::Host
+                || parameters
+                    .any(|it| matches!(it.key.as_str(), "net" | "network") && it.value != "host"))
+    }
+
     pub(super) fn member_secret_uses(&self) -> impl Iterator<Item = (String, &str)> {
         self.member_fields().flat_map(|(path, member)| {
             let uses = member.env.iter().flat_map(Environment::secret_uses);
@@ -163,24 +173,15 @@ pub(super) fn validate(app: &App) -> Result<(), Error> {
     }
 }
 
-/// Checks that the container of an app suits members: it uses the host's network, and leaves their directories free.
+/// Checks that the container of an app suits members: Docker makes their network, and their directories are free.
 fn validate_container(app: &App) -> Result<(), Error> {
-    const HOST_ONLY: &str = "but 'init' and 'sidecars' need the network 'host'";
     let mut violations = Violations::default();
-    if app.network_mode() != NetworkMode::Host {
+    if app.network_mode() != NetworkMode::Host && app.image().is_none() {
+        let mode = serde_json::json!(app.network_mode());
         violations.add(
             "/networks(0)/mode",
-            format!("is {}, {HOST_ONLY}", serde_json::json!(app.network_mode())),
+            format!("is {mode}, but 'init' and 'sidecars' of an app without an image need the network 'host'"),
         );
-    }
-    let docker = app.container.iter().flat_map(|it| &it.docker);
-    for (index, parameter) in docker.flat_map(|it| &it.parameters).enumerate() {
-        if matches!(parameter.key.as_str(), "net" | "network") && parameter.value != "host" {
-            violations.add(
-                format!("/container/docker/parameters({index})/value"),
-                format!("is '{:.200}', {HOST_ONLY}", parameter.value),
-            );
-        }
     }
     for (index, volume) in container::volume_paths(app).enumerate() {
         let path = Path::new(volume.path.trim_start_matches("./"));

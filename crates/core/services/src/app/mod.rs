@@ -6,6 +6,7 @@
 mod autoscale;
 mod check;
 mod container;
+mod external_volume;
 pub mod fields;
 mod hidden_fields;
 mod legacy;
@@ -262,7 +263,17 @@ impl App {
 
     /// Whether two of its instances must never run together.
     pub(crate) fn is_single_instance(&self) -> bool {
-        self.instances <= 1 && self.has_single_instance_label()
+        self.instances <= 1 && (self.has_single_instance_label() || self.has_external_volumes())
+    }
+
+    /// What forbids a second instance, for messages.
+    pub(crate) fn single_instance_cause(&self) -> Option<String> {
+        match self.external_volumes().next() {
+            Some((_, volume)) => Some(format!("the external volume '{:.200}'", volume.name)),
+            None => self
+                .has_single_instance_label()
+                .then(|| format!("the label {SINGLE_INSTANCE_LABEL}")),
+        }
     }
 
     fn has_single_instance_label(&self) -> bool {

@@ -6,7 +6,7 @@ use regency_workload::constraint::Constraint;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{App, SINGLE_INSTANCE_LABEL};
+use super::App;
 
 const SECONDS_MAX: u32 = 7 * 24 * 3600;
 
@@ -159,9 +159,9 @@ fn validate_ranges(app: &App, violations: &mut Violations) {
 
 fn validate_combinations(app: &App, violations: &mut Violations) {
     let has_canary = app.canary.is_some();
-    let is_single = app.has_single_instance_label();
-    let single_label =
-        format!("the label {SINGLE_INSTANCE_LABEL}, which allows no second instance");
+    let single = app
+        .single_instance_cause()
+        .map(|cause| format!("{cause}, which allows no second instance"));
     let mut refuse = |path: &str, other: &str| {
         violations.add(path, format!("cannot be combined with {other}"));
     };
@@ -171,8 +171,8 @@ fn validate_combinations(app: &App, violations: &mut Violations) {
             "persistent volumes, since a new instance needs those of an old one",
         );
     }
-    if has_canary && is_single {
-        refuse("/canary", &single_label);
+    if has_canary && let Some(single) = &single {
+        refuse("/canary", single);
     }
     if has_canary && app.every_agent {
         refuse(
@@ -186,8 +186,10 @@ fn validate_combinations(app: &App, violations: &mut Violations) {
             "persistent volumes; keep its data in a hostPath",
         );
     }
-    if app.every_agent && is_single {
-        refuse("/everyAgent", &single_label);
+    if app.every_agent
+        && let Some(single) = &single
+    {
+        refuse("/everyAgent", single);
     }
     if app.every_agent && app.autoscale.is_some() {
         refuse(

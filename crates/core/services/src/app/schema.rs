@@ -13,10 +13,12 @@ use regency_workload::schema::FieldType::{
 use super::{App, legacy};
 
 /// Fields that are accepted with any value, and have no effect.
-const IGNORED_FIELDS: [&str; 14] = [
+const IGNORED_FIELDS: [&str; 15] = [
     "container/portMappings/networkNames",
     "healthChecks/ignoreHttp1xx",
     "residency",
+    // Packages of DC/OS have it.
+    "maintainer",
     // Marathon adds these to its responses, and clients send them back.
     "versionInfo",
     "deployments",

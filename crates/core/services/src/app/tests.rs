@@ -133,10 +133,10 @@ fn each_mistake_is_refused_with_its_path() {
             "the limit is",
         ),
         (
-            volume(json!({"external": {"name": "v"}})),
+            volume(json!({"containerPath": "/d", "external": {"name": "v"}})),
             422,
-            "/container/volumes(0)/external",
-            "external volumes",
+            "/container/volumes(0)/external/options",
+            "dvdi/driver",
         ),
         (
             volume(json!({"containerPath": "d", "persistent": {"size": 1}})),

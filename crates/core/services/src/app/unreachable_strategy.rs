@@ -28,16 +28,18 @@ pub(crate) struct UnreachableTimeouts {
 
 impl App {
     /// Returns the timeouts for replacing unreachable instances; `None` for never. The instance of a single-instance
-    /// app may still be running, so it is not replaced unless the app sets its own timeouts.
+    /// app may still be running, so it is not replaced unless the app sets its own timeouts. With an external volume it
+    /// never is: drivers take a volume from a host that still writes to it (rexray issue 659).
     pub(crate) fn unreachable_timeouts(&self) -> Option<UnreachableTimeouts> {
         let UnreachableStrategy::After(timeouts) = self.unreachable_strategy else {
             return None;
         };
-        let has_own_timeouts = timeouts != UnreachableTimeouts::default();
-        if self.is_single_instance() && !has_own_timeouts {
-            return None;
-        }
-        Some(timeouts)
+        let waits = self.is_single_instance() && !self.has_own_unreachable_timeouts();
+        (!waits && !self.has_external_volumes()).then_some(timeouts)
+    }
+
+    pub(crate) fn has_own_unreachable_timeouts(&self) -> bool {
+        matches!(self.unreachable_strategy, UnreachableStrategy::After(it) if it != UnreachableTimeouts::default())
     }
 
     /// Whether its only instance is not replaced while its agent is unreachable.

@@ -7,8 +7,8 @@ use regency_workload::{Violations, template};
 
 use super::unreachable_strategy::UnreachableStrategy;
 use super::{
-    App, MIN_UPTIME_LABEL, ROLLBACK_AFTER_LABEL, ResourceLimit, SINGLE_INSTANCE_LABEL, autoscale,
-    check, container, members, port,
+    App, MIN_UPTIME_LABEL, ROLLBACK_AFTER_LABEL, ResourceLimit, autoscale, check, container,
+    members, port,
 };
 use crate::{Error, task_info};
 
@@ -164,9 +164,11 @@ fn check_strategies(app: &App, violations: &mut Violations) {
 }
 
 fn check_single_instance(app: &App, violations: &mut Violations) {
-    if app.has_single_instance_label() && app.instances > 1 {
+    if app.instances > 1
+        && let Some(cause) = app.single_instance_cause()
+    {
         let n = app.instances;
-        let message = format!("got {n}, expected 0 or 1 with the label {SINGLE_INSTANCE_LABEL}");
+        let message = format!("got {n}, expected 0 or 1 with {cause}");
         violations.add("/instances", message);
     }
 }

@@ -44,6 +44,10 @@ impl Catalog {
                 let ledger = self.decode_or_note_error(document).unwrap_or_default();
                 self.edit_service(&id, |service| service.ledger = ledger);
             }
+            Some(DocumentKey::VolumeOwner(name)) => {
+                let owner = self.decode_or_note_error(document);
+                self.volume_owners = self.volume_owners.alter(|_| document.map(|_| owner), name);
+            }
             Some(DocumentKey::Review(id)) => {
                 // After a restore from a backup, a review records whether the app matches what the agents run. If the
                 // review is unreadable, no instance of the app is launched or killed until a user decides.

@@ -50,6 +50,9 @@ impl Catalog {
         if let Some(instance) = after.and_then(|task| self.instance_from_task(task)) {
             self.put_instance(instance);
         } else if let Some(instance) = self.instances.remove(id) {
+            if !instance.labels.external_volumes.is_empty() {
+                self.instances_with_external_volumes.remove(id);
+            }
             self.edit_service(instance.app(), |service| drop(service.instances.remove(id)));
         }
     }
@@ -66,6 +69,9 @@ impl Catalog {
         }
         if let Some(end) = instance.warm_up_end() {
             self.warm_up_ends.insert((end, id.clone()));
+        }
+        if !instance.labels.external_volumes.is_empty() {
+            self.instances_with_external_volumes.insert(id.clone());
         }
         self.edit_service(instance.app(), |service| {
             service.instances.insert(id.clone(), Arc::clone(&instance));

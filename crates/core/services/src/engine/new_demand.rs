@@ -42,6 +42,13 @@ impl Reconciler<'_, '_> {
         let is_owned_by_app = |set: &&Arc<VolumeSet>| {
             service.ownership(set, &self.directives.wiped_instances) == Ownership::Owned
         };
+        let hold = hold.or_else(|| {
+            let app = (count > 0).then_some(&definition.app)?;
+            self.inputs
+                .catalog
+                .external_volume_obstacle(app)
+                .map(LaunchHold::Refused)
+        });
         let n_owned_sets = service.volumes.values().filter(is_owned_by_app).count();
         Demand {
             definition: Arc::clone(definition),

@@ -2,7 +2,7 @@
 //!
 //! An *orphan* is an instance or a volume whose app has no definition, as after a restore from an older backup.
 
-use regency_state::{FEATURE_LEVEL_ORPHANS, FEATURE_LEVEL_SECRETS};
+use regency_state::{FEATURE_LEVEL_CONTAINERS, FEATURE_LEVEL_ORPHANS, FEATURE_LEVEL_SECRETS};
 
 use crate::app::App;
 use crate::{Error, Service};
@@ -10,6 +10,13 @@ use crate::{Error, Service};
 pub(super) fn check_feature_level(app: &App, level: u32) -> Result<(), Error> {
     if !app.secrets.is_empty() || app.secret_uses().next().is_some() {
         Error::require_level("a secret", FEATURE_LEVEL_SECRETS, level)?;
+    }
+    if app.has_external_volumes() {
+        Error::require_level("an external volume", FEATURE_LEVEL_CONTAINERS, level)?;
+    }
+    if app.has_members_off_host_network() {
+        let feature = "an init step or sidecar on a network of Docker";
+        Error::require_level(feature, FEATURE_LEVEL_CONTAINERS, level)?;
     }
     for field in app.added_fields() {
         Error::require_level(&format!("'{}'", field.name), field.feature_level, level)?;

@@ -173,7 +173,7 @@ impl Draft<'_> {
             Event::DependencyGivenUp(reason),
             self.context.now,
         );
-        self.rollout_writes
+        self.other_writes
             .extend(service.rollout_write(&self.catalog.state, &halted));
         Ok(())
     }

@@ -32,9 +32,9 @@ pub(super) struct Draft<'a> {
     pub(super) abandoned_deployments: BTreeMap<&'a str, (&'a Deployment, String)>,
     /// Deployments from which the request takes apps over, as they will be stored.
     pub(super) predecessors: Vec<Deployment>,
-    /// Changes to rollouts in progress that make no new version: the promotion of a canary, or the halt of an app that
-    /// waits for a dependency.
-    pub(super) rollout_writes: Vec<DocumentWrite>,
+    /// Changes that make no new version: the promotion of a canary, the halt of an app that waits for a dependency, or
+    /// the release of an external volume.
+    pub(super) other_writes: Vec<DocumentWrite>,
 
     // The kind of request.
     /// Whether the request undoes a running deployment.
@@ -115,7 +115,7 @@ impl<'a> Draft<'a> {
             apps_with_given_labels: BTreeSet::new(),
             apps_with_given_before_deploy: BTreeSet::new(),
             apps_with_given_dependencies: BTreeSet::new(),
-            rollout_writes: Vec::new(),
+            other_writes: Vec::new(),
             names: catalog.names.clone(),
             // Only a restored cluster has orphans with names.
             reserved_names: match catalog.state.ancestors().next() {

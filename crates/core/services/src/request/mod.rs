@@ -15,6 +15,7 @@ mod dependents;
 mod discovery;
 mod draft;
 mod expectations;
+mod external_volumes;
 mod group_rights;
 mod groups;
 mod kills;
@@ -60,6 +61,8 @@ pub enum Request {
     Prune(PrunedApps),
     /// Destroys the idle volume with this name, or forgets a lost one.
     DestroyVolume(String),
+    /// Frees the name of an external volume for another app.
+    ReleaseVolume(String),
     /// Kills tasks.
     Kill(TaskSelection, KillMode),
     /// Creates a group that must not exist, at or below this path.
@@ -195,6 +198,7 @@ impl Request {
             Self::DeleteApp(id) => draft.delete_app(id),
             Self::Prune(pruned) => draft.prune(pruned),
             Self::DestroyVolume(name) => draft.destroy_volume(name),
+            Self::ReleaseVolume(name) => draft.release_volume(name),
             Self::Kill(tasks, mode) => draft.kill(tasks, *mode),
             Self::CreateGroup(id, body) => draft.create_group(id, body),
             Self::UpdateGroup(id, body) => draft.update_group(id, body),

@@ -22,7 +22,7 @@ impl Draft<'_> {
         let promoted = rollout::next(self.catalog, service, Event::Promoted, self.context.now);
         // This request is recorded like a deployment, but clients see only the deployment of the upgrade.
         self.deployment.is_exposed_to_clients = false;
-        self.rollout_writes
+        self.other_writes
             .extend(service.rollout_write(&self.catalog.state, &promoted));
         Ok(())
     }

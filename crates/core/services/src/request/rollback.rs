@@ -108,7 +108,8 @@ impl<'a> Draft<'a> {
         if let Some(change) = service.change.as_ref().filter(|_| !is_in_force) {
             self.refuse_return_to_backup(change, Some(target.version))?;
         }
-        let downgrades_data = target.app.has_persistent_volumes()
+        let downgrades_data = (target.app.has_persistent_volumes()
+            || target.app.has_external_volumes())
             && in_force.is_some_and(|it| !it.has_settings_of(target));
         if downgrades_data && !is_named {
             if self.deployment.spared.len() < SPARED_MAX {

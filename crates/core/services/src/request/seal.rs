@@ -2,8 +2,7 @@
 //! size limits) and turns them into document writes.
 //!
 //! The `Draft` holds the apps and groups that the request changes, where `None` is a deletion, and the new deployment
-//! that carries out those changes. Its `rollout_writes` change rollouts in progress without making a new version: they
-//! promote a canary, or halt an app that waits for a dependency.
+//! that carries out those changes. Its `other_writes` make no new version.
 //!
 //! A running deployment locks its apps, and a request can affect it in two ways:
 //!
@@ -48,7 +47,8 @@ impl Draft<'_> {
         let port_writes = self.bind_upstreams()?;
         let mut writes = self.writes();
         writes.extend(port_writes);
-        writes.extend(self.rollout_writes.clone());
+        writes.extend(self.claim_external_volumes()?);
+        writes.extend(self.other_writes.clone());
         self.check_size(&writes)?;
         Ok(Plan {
             deployment: self.deployment,
@@ -68,7 +68,7 @@ impl Draft<'_> {
         let changes_nothing = self.apps.is_empty()
             && self.groups.is_empty()
             && self.abandoned_deployments.is_empty()
-            && self.rollout_writes.is_empty()
+            && self.other_writes.is_empty()
             && self.deployment.kills.is_empty();
         if changes_nothing {
             return false;

@@ -144,7 +144,7 @@ impl Draft<'_> {
         let n_superseded = self.abandoned_deployments.len() + self.predecessors.len();
         let n_further_deployments = n_superseded.saturating_sub(1);
         let n_writes =
-            self.apps.len() + self.groups.len() + self.rollout_writes.len() + n_further_deployments;
+            self.apps.len() + self.groups.len() + self.other_writes.len() + n_further_deployments;
         if n_writes + n_coming <= max {
             return Ok(());
         }

@@ -40,6 +40,8 @@ pub(crate) struct InstanceLabels {
     /// Whether it was launched before the promotion of its version. Releases before 0.5.0 did not label it.
     pub(crate) is_canary: bool,
     pub(crate) upstreams: BoundUpstreams,
+    /// The names of its external volumes.
+    pub(crate) external_volumes: Vec<String>,
     /// How long the instance must run before it serves, if the app sets a minimum uptime or is upgraded without
     /// checks. It is stored in the label `uptime`.
     warm_up_seconds: Option<u16>,
@@ -96,6 +98,10 @@ impl InstanceLabels {
                 canary.map(|_| "true".to_owned()).unwrap_or_default(),
             ),
             (WITHHELD_LABEL, withheld.unwrap_or_default()),
+            (
+                "external",
+                comma_separated(app.external_volumes().map(|(_, it)| &it.name)),
+            ),
         ];
         let non_empty = labels.into_iter().filter(|(_, value)| !value.is_empty());
         non_empty.map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value))
@@ -151,6 +157,9 @@ impl InstanceLabels {
             is_canary: label("canary").is_some(),
             has_health_check: task.health_check.is_some(),
             upstreams: upstreams::from_task(task).ok()?,
+            external_volumes: label("external").map_or_else(Vec::new, |names| {
+                names.split(',').map(str::to_owned).collect()
+            }),
             warm_up_seconds: numbers("uptime")?.first().copied(),
         })
     }

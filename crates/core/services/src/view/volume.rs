@@ -7,12 +7,12 @@
 
 use std::collections::BTreeSet;
 
-use regency_api::volumes::{Volume, VolumeChanges, VolumeList, VolumeState};
+use regency_api::volumes::{ExternalVolume, Volume, VolumeChanges, VolumeList, VolumeState};
 use regency_resources::{Resources, Value};
 use regency_state::State;
 use regency_state::model::Agent;
 
-use crate::volume::{Ownership, VolumeSet, WipedInstances};
+use crate::volume::{Ownership, VolumeOwner, VolumeSet, WipedInstances};
 use crate::{Catalog, Rights, RunAs, Service};
 
 /// A volume that was created for an app, which may since have been deleted.
@@ -41,7 +41,29 @@ pub fn list(
         let others = state.agents().flat_map(|agent| framework_volumes(agent));
         volumes.extend(others.filter(|it| may_view_role(&it.role)));
     }
-    VolumeList { volumes }
+    VolumeList {
+        volumes,
+        external: external_volumes(catalog, rights),
+    }
+}
+
+fn external_volumes(catalog: &Catalog, rights: &dyn Rights) -> Vec<ExternalVolume> {
+    let owners = catalog.volume_owners.iter();
+    let visible = owners
+        .filter(|(_, owner)| rights.may_view(owner.as_ref().map(VolumeOwner::run_as).as_ref()));
+    let volumes = visible.map(|(name, owner)| ExternalVolume {
+        name: name.clone(),
+        app: owner.as_ref().map(|it| it.app.to_string()),
+        role: owner.as_ref().map(|it| it.role.clone()),
+        is_defined: owner
+            .as_ref()
+            .is_some_and(|it| catalog.defines_external_volume(it, name)),
+        hostname: catalog
+            .external_volume_users(name)
+            .next()
+            .map(|it| it.hostname().to_owned()),
+    });
+    volumes.collect()
 }
 
 /// The volumes of apps that the reader may see, including lost ones.

@@ -1,5 +1,6 @@
 //! The persistent volumes of app instances. The labels of their reservations name app and instance.
 
+mod external;
 mod last_use;
 mod ledger;
 mod ownership;
@@ -13,6 +14,7 @@ use regency_resources::{
 use regency_state::model::Agent;
 use regency_types::AgentId;
 
+pub(crate) use self::external::VolumeOwner;
 pub(crate) use self::last_use::VolumeUse;
 pub(crate) use self::ledger::VolumeLedger;
 pub(crate) use self::ownership::{Ownership, WipedInstances};

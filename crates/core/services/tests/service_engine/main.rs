@@ -9,6 +9,7 @@ mod deployments;
 mod discovery;
 mod evacuation;
 mod every_agent;
+mod external_volumes;
 mod failure_history;
 mod guards;
 mod members;

@@ -77,8 +77,7 @@ fn a_bad_member_is_named() {
         body["sidecars"][0][field] = value;
         assert_refusal(body, &format!("/sidecars(0){path}"), message);
     }
-    let body = json!({"init": [step], "networks": [{"mode": "container/bridge"}],
-        "container": {"docker": {"image": "web"}}});
+    let body = json!({"init": [step], "networks": [{"mode": "container/bridge"}]});
     assert_refusal(body, "/networks(0)/mode", "container/bridge");
 }
 

@@ -32,6 +32,8 @@ const FAULT_PREFIX: &str = "fault:";
 const DISCOVERY: &str = "discovery";
 /// Marks a stable port (one that forwards to the instances of an app) that this discovery cannot bind.
 const UNBOUND_PREFIX: &str = "discovery-unbound:";
+/// Marks a Docker network of its machine.
+const NETWORK_PREFIX: &str = "docker-network:";
 
 impl AgentSpec {
     /// Returns the faults that keep the agent from running new tasks, such as `disk-full`.
@@ -99,10 +101,29 @@ impl AgentSpec {
         self.abilities.dedup();
     }
 
-    /// Its abilities without faults and unbound ports.
+    /// The Docker networks of its machine. Agents before 0.5.0 name none.
+    pub fn docker_networks(&self) -> impl Iterator<Item = &str> {
+        let words = self.abilities.iter();
+        words.filter_map(|word| word.strip_prefix(NETWORK_PREFIX))
+    }
+
+    /// Replaces its Docker networks.
+    pub fn set_docker_networks(&mut self, names: &[String]) {
+        self.abilities
+            .retain(|word| !word.starts_with(NETWORK_PREFIX));
+        if !names.is_empty() {
+            self.abilities
+                .extend(names.iter().map(|name| format!("{NETWORK_PREFIX}{name}")));
+            self.abilities.sort();
+            self.abilities.dedup();
+        }
+    }
+
+    /// Its abilities without faults, unbound ports and networks.
     pub fn lasting_abilities(&self) -> impl Iterator<Item = &str> {
         let words = self.abilities.iter().map(String::as_str);
-        words.filter(|word| !word.starts_with(FAULT_PREFIX) && !word.starts_with(UNBOUND_PREFIX))
+        let prefixes = [FAULT_PREFIX, UNBOUND_PREFIX, NETWORK_PREFIX];
+        words.filter(move |word| !prefixes.iter().any(|prefix| word.starts_with(prefix)))
     }
 
     /// The names under which its machine may be in a maintenance schedule, the closest one first.

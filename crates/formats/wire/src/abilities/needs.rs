@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Ability;
 use crate::v1::container_info::Type as ContainerType;
+use crate::v1::container_info::docker_info::Network;
 use crate::v1::executor_info::Type as ExecutorType;
 use crate::v1::linux_info::IpcMode;
 use crate::v1::volume::source::Type as SourceType;
@@ -44,6 +45,9 @@ pub fn needed_by_task(task: &TaskInfo) -> BTreeSet<Ability> {
         needed.insert(Ability::Members);
         if member.image.is_some() && !needed.contains(&Ability::Docker) {
             needed.insert(Ability::Images);
+        }
+        if task.container.as_ref().is_some_and(has_own_network) {
+            needed.insert(Ability::MemberNetworks);
         }
     }
     needed
@@ -112,11 +116,43 @@ pub fn has_image(container: &ContainerInfo) -> bool {
             .is_some_and(|it| it.image.is_some())
 }
 
+/// Whether Docker gives a container a network namespace, instead of that of the host or of another container.
+#[must_use]
+pub fn has_own_network(container: &ContainerInfo) -> bool {
+    let Some(docker) = container.docker.as_ref().filter(|_| is_docker(container)) else {
+        let mut networks = container.network_infos.iter();
+        return has_image(container) && networks.any(|it| !it.name().is_empty());
+    };
+    let mut parameters = docker.parameters.iter();
+    match parameters.find(|it| matches!(it.key.as_str(), "net" | "network")) {
+        Some(network) => network.value != "host" && !network.value.starts_with("container:"),
+        None => docker.network() != Network::Host,
+    }
+}
+
+/// Whether the volumes of a container need more than the one `--volume-driver` that earlier agents give to Docker.
+fn needs_volume_drivers(container: &ContainerInfo) -> bool {
+    let sources = container.volumes.iter().filter_map(|it| it.source.as_ref());
+    let docker = container.docker.as_ref();
+    let mut drivers = BTreeSet::from_iter(docker.and_then(|it| it.volume_driver.as_ref()));
+    for volume in sources.filter_map(|it| it.docker_volume.as_ref()) {
+        let options = volume.driver_options.as_ref();
+        if options.is_some_and(|it| !it.parameter.is_empty()) {
+            return true;
+        }
+        drivers.extend(&volume.driver);
+    }
+    drivers.len() > 1
+}
+
 /// The abilities that a container needs, except for mounting volumes.
 fn needed_by_container(container: &ContainerInfo, ability_if_docker: Ability) -> BTreeSet<Ability> {
     let mut needed = BTreeSet::new();
     if container.volumes.iter().any(is_secret) {
         needed.insert(Ability::SecretFiles);
+    }
+    if has_image(container) && needs_volume_drivers(container) {
+        needed.insert(Ability::VolumeDrivers);
     }
     if is_docker(container) {
         // Mesos' Docker containerizer also ignores the other fields.

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use regency_agent::AgentFlags;
+use regency_agent::{AgentFlags, shutdown};
 
 use crate::LogFlags;
 use crate::mesos_variables::MesosVariables;
@@ -15,6 +15,9 @@ pub(crate) struct Flags {
     agent: AgentFlags,
     #[command(flatten)]
     parent: ParentFlags,
+    /// Only remove the agent's Docker containers, as `regency local` does when it stops.
+    #[arg(long, hide = true)]
+    remove_docker_containers: bool,
 }
 
 /// Runs an agent until it is stopped. Its tasks keep running, unless the agent exits because its parent process did:
@@ -24,10 +27,17 @@ pub(crate) fn run(
     logs: &LogFlags,
     variables: &MesosVariables,
 ) -> anyhow::Result<ExitCode> {
-    let work_dir = flags.agent.work_dir.clone();
-    flags
-        .parent
-        .exit_with_parent(move || regency_local::destroy_tasks(&work_dir))?;
+    if flags.remove_docker_containers {
+        shutdown::remove_docker_containers(&flags.agent)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let agent = flags.agent.clone();
+    flags.parent.exit_with_parent(move || {
+        regency_local::destroy_tasks(&agent.work_dir);
+        if let Err(error) = shutdown::remove_docker_containers(&agent) {
+            tracing::warn!("{error:#}");
+        }
+    })?;
     super::run_component("agent", logs, variables, regency_agent::run(flags.agent))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,11 +1,11 @@
-//! The `regency volume` commands, which list and destroy persistent volumes through `/regency/volumes`.
+//! The `regency volume` commands, which list, destroy and release volumes through `/regency/volumes`.
 
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use http::Method;
 use regency_api::routes::VOLUMES;
-use regency_api::volumes::{Volume, VolumeList, VolumeState};
+use regency_api::volumes::{ExternalVolume, Volume, VolumeList, VolumeState};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
@@ -30,6 +30,13 @@ pub(crate) enum VolumeCommand {
         #[command(flatten)]
         common: QueryFlags,
     },
+    /// Free the name of an external volume, so that another app can have it with its data.
+    Release {
+        /// Its name in Docker.
+        name: String,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
 }
 
 pub(crate) fn run(command: VolumeCommand) -> anyhow::Result<ExitCode> {
@@ -43,6 +50,7 @@ pub(crate) fn run(command: VolumeCommand) -> anyhow::Result<ExitCode> {
                 confirmation,
                 common,
             } => destroy(&name, confirmation, &common).await,
+            VolumeCommand::Release { name, common } => release(&name, &common).await,
         }
     })
 }
@@ -55,6 +63,10 @@ async fn destroy(
     let client = common.masters.client()?.with_all_members().await?;
     let list: VolumeList = send(&client, Method::GET, VOLUMES, None).await?;
     let volume = list.volumes.iter().find(|it| it.has_name(name));
+    ensure!(
+        volume.is_some() || list.external.iter().all(|it| it.name != name),
+        "{name} is an external volume, which only its driver destroys; 'regency volume release' frees its name"
+    );
     let volume = volume
         .with_context(|| format!("no volume has the name '{name}'; see 'regency volume list'"))?;
     ensure!(
@@ -91,11 +103,48 @@ async fn destroy(
     })
 }
 
+async fn release(name: &str, common: &QueryFlags) -> anyhow::Result<()> {
+    let client = common.masters.client()?.with_all_members().await?;
+    let path = format!("{}/release", path_below(VOLUMES, name)?);
+    send::<IgnoredAny>(&client, Method::POST, &path, None).await?;
+    if common.json {
+        return print(json!({"name": name}));
+    }
+    print(format!(
+        "{name} is released; the next app that names it gets its data"
+    ))
+}
+
 fn report(list: &VolumeList) -> String {
-    unwrapped_table(
-        ["volume", "agent", "MiB", "app", "role", "state"],
-        list.volumes.iter().map(row),
-    )
+    let mut tables = Vec::new();
+    if !list.volumes.is_empty() || list.external.is_empty() {
+        let header = ["volume", "agent", "MiB", "app", "role", "state"];
+        tables.push(unwrapped_table(header, list.volumes.iter().map(row)));
+    }
+    if !list.external.is_empty() {
+        let header = ["external volume", "agent", "app", "role", "state"];
+        tables.push(unwrapped_table(
+            header,
+            list.external.iter().map(external_row),
+        ));
+    }
+    tables.join("\n\n")
+}
+
+fn external_row(volume: &ExternalVolume) -> [String; 5] {
+    let text = |value: &Option<String>| value.as_deref().unwrap_or("-").to_owned();
+    let state = match (&volume.hostname, volume.is_defined) {
+        (Some(_), _) => "in use",
+        (None, true) => "idle",
+        (None, false) => "left behind",
+    };
+    [
+        volume.name.clone(),
+        text(&volume.hostname),
+        text(&volume.app),
+        text(&volume.role),
+        state.to_owned(),
+    ]
 }
 
 fn row(volume: &Volume) -> [String; 6] {

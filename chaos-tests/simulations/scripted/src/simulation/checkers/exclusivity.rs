@@ -23,6 +23,9 @@ impl Checker for ExclusivityChecker {
                     return Ok(());
                 };
                 world.count("W3: an exclusive process starts");
+                if process.app().is_some_and(|it| it.has_external_volume) {
+                    world.count("W3: an instance with an external volume starts");
+                }
                 for (machine, other) in world.processes().filter(|(_, it)| rule(it) == Some(broken))
                 {
                     let exemption = match machine.is_marked_gone {

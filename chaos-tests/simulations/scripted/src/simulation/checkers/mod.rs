@@ -76,7 +76,9 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
 
 fn profile_checkers(profile: Profile) -> Vec<Box<dyn Checker>> {
     let of_profile: Box<dyn Checker> = match profile {
-        Profile::Mixed | Profile::Databases | Profile::Contention => return common(),
+        Profile::Mixed | Profile::Databases | Profile::Contention | Profile::ExternalVolumes => {
+            return common();
+        }
         Profile::Discovery => {
             let mut all = common();
             all.push(Box::<discovery::DiscoveryChecker>::default());

@@ -139,6 +139,7 @@ impl Generator {
             has_check: self.rng.chance(65),
             is_unique_per_host: name == AppName::Web && self.rng.chance(10),
             uses_discovery: false,
+            has_external_volume: false,
             application: None,
             depends_on_db: false,
             rolls_back: false,

@@ -269,6 +269,7 @@ impl Generator {
             has_check,
             is_unique_per_host: is_stateless && self.rng.chance(15),
             uses_discovery: false,
+            has_external_volume: false,
             application: self
                 .has_application_fields
                 .then(|| self.application_fields(name)),

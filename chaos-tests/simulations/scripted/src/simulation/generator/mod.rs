@@ -25,6 +25,7 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
     match profile {
         Profile::Mixed | Profile::Lasting => features::mixed(rng),
         Profile::Discovery => with_discovery(features::mixed(rng)),
+        Profile::ExternalVolumes => with_external_volume(features::mixed(rng)),
         Profile::Sickness => with_sickness(features::mixed(rng), Rng::new(!seed)),
         Profile::Applications if seed.is_multiple_of(30) => {
             with_discovery(features::moving_guard(rng))
@@ -94,6 +95,18 @@ fn crowded(mut steps: Vec<Step>, mut rng: Rng) -> Vec<Step> {
             }
             Step::Job(_, JobStep::Apply(job)) => job.footprint = footprint(),
             _ => {}
+        }
+    }
+    steps
+}
+
+fn with_external_volume(mut steps: Vec<Step>) -> Vec<Step> {
+    for step in &mut steps {
+        if let Step::App(_, AppStep::Apply(apps) | AppStep::ApplyGroup(apps)) = step {
+            for app in apps.iter_mut().filter(|it| it.name == AppName::Billing) {
+                app.has_external_volume = true;
+                app.replaces_unreachable = false;
+            }
         }
     }
     steps
