@@ -5,6 +5,7 @@
 
 mod field_hints;
 pub mod fields;
+pub mod foreign_formats;
 mod node_paths;
 pub mod pod;
 mod scalars;

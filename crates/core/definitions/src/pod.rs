@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use regency_wire::expansion::escape;
 use serde_json::{Value, json};
 
 use crate::fields::FieldWarning;
@@ -127,6 +128,9 @@ fn pod_to_app(pod: &mut Node) -> Result<Node, PodError> {
     take_field(pod, "version");
     take_field(pod, "executorResources");
     remove_if_default(pod, "scaling.kind", &json!("fixed"));
+    if matches!(node_at(pod, "networks.0.mode"), Some(Node::Scalar(mode, _)) if mode != "host") {
+        move_fields(pod, &mut app, &[("networks", "networks")]);
+    }
     remove_if_default(pod, "networks.0.mode", &json!("host"));
     set_field(&mut app, "constraints", take_constraints(pod), NO_LINE);
     move_containers(elements_at(pod, "containers"), &mut app)?;
@@ -146,8 +150,17 @@ fn move_containers(containers: &mut [Node], app: &mut Node) -> Result<(), PodErr
     let first_is_server = containers.first_mut().is_some_and(|first| {
         first.get("healthCheck").is_some() || !elements_at(first, "endpoints").is_empty()
     });
-    let ports = take_ports(containers);
-    let port_exports = port_export_commands(&ports);
+    let has_mappings = app.get("networks").is_some();
+    let ports = take_ports(containers, has_mappings);
+    let variables = endpoint_variables(&ports);
+    // Shells can set the variables without `expand`, which agents before 0.5.0 lack.
+    let has_shells = containers
+        .iter_mut()
+        .all(|it| node_at(it, "exec.command.shell").is_some());
+    let port_exports = match has_shells {
+        true => export_commands(&variables),
+        false => String::new(),
+    };
     // The containers of a pod are equals, but sidecars start before the main task and stop after it. So the first of
     // several becomes the main task only if it is evidently the server.
     let first_can_be_main = containers.len() == 1 || first_is_server;
@@ -167,7 +180,22 @@ fn move_containers(containers: &mut [Node], app: &mut Node) -> Result<(), PodErr
         .iter_mut()
         .map(|container| translate_sidecar(container, &port_exports));
     set_field(app, "sidecars", Node::List(sidecars.collect()), NO_LINE);
-    set_field(app, "portDefinitions", Node::List(ports), NO_LINE);
+    if !has_shells && !variables.is_empty() {
+        add_expanded_variables(app, variables.into_iter().flatten());
+    }
+    let ports_field = match has_mappings {
+        true => "container.portMappings",
+        false => "portDefinitions",
+    };
+    set_field(app, ports_field, Node::List(ports), NO_LINE);
+    if app.get("container").is_some() {
+        set_field(
+            app,
+            "container.type",
+            Node::from_json(json!("MESOS")),
+            NO_LINE,
+        );
+    }
     Ok(())
 }
 
@@ -192,14 +220,6 @@ fn move_main_fields(main: &mut Node, others: &[Node], app: &mut Node) {
     if others.is_empty() && app.get("env").is_none() {
         move_fields(main, app, &[("environment", "env")]);
     }
-    if app.get("container").is_some() {
-        set_field(
-            app,
-            "container.type",
-            Node::from_json(json!("MESOS")),
-            NO_LINE,
-        );
-    }
     move_fields(
         main,
         app,
@@ -219,8 +239,9 @@ fn translate_sidecar(container: &mut Node, port_exports: &str) -> Node {
     sidecar
 }
 
-/// Takes the endpoints out of all containers, as the port definitions of an app.
-fn take_ports(containers: &mut [Node]) -> Vec<Node> {
+/// Takes the endpoints out of all containers, as the port definitions of an app or, with `has_mappings`, as its port
+/// mappings.
+fn take_ports(containers: &mut [Node], has_mappings: bool) -> Vec<Node> {
     let mut ports = Vec::new();
     for endpoint in containers
         .iter_mut()
@@ -232,9 +253,23 @@ fn take_ports(containers: &mut [Node]) -> Vec<Node> {
             &mut port,
             &[("name", "name"), ("labels", "labels")],
         );
-        if let [protocol] = elements_at(endpoint, "protocol") {
-            set_field(&mut port, "protocol", protocol.clone(), NO_LINE);
+        if let [Node::Scalar(Value::String(protocol), _)] = elements_at(endpoint, "protocol")
+            && let Some(transport) = transport_of(protocol)
+        {
+            set_field(
+                &mut port,
+                "protocol",
+                Node::from_json(json!(transport)),
+                NO_LINE,
+            );
             take_field(endpoint, "protocol");
+        }
+        if has_mappings {
+            move_fields(
+                endpoint,
+                &mut port,
+                &["containerPort", "hostPort"].map(|it| (it, it)),
+            );
         }
         remove_if_default(endpoint, "hostPort", &json!(0));
         ports.push(port);
@@ -242,20 +277,104 @@ fn take_ports(containers: &mut [Node]) -> Vec<Node> {
     ports
 }
 
-/// Shell commands that set the variables by which the containers of a pod know its ports.
-fn port_export_commands(ports: &[Node]) -> String {
-    let commands = ports.iter().enumerate().filter_map(|(index, port)| {
+fn transport_of(protocol: &str) -> Option<&'static str> {
+    match protocol.to_lowercase().as_str() {
+        "tcp" | "http" | "https" => Some("tcp"),
+        "udp" => Some("udp"),
+        _ => None,
+    }
+}
+
+/// The value of a variable that names a port.
+#[derive(Clone)]
+enum PortValue {
+    /// The agent's port for the endpoint with this index.
+    Host(usize),
+    Number(String),
+}
+
+/// For each endpoint, the variables by which the containers of a pod know it (`endpointEnvVars` in Marathon's
+/// `TaskGroupBuilder.scala`).
+fn endpoint_variables(ports: &[Node]) -> Vec<Vec<(String, PortValue)>> {
+    let endpoints = ports.iter().enumerate().filter_map(|(index, port)| {
         let Node::Scalar(Value::String(name), _) = port.get("name")? else {
             return None;
         };
         let name = name
             .to_uppercase()
             .replace(|it: char| !it.is_ascii_alphanumeric(), "_");
-        Some(format!(
-            "export ENDPOINT_{name}=$PORT{index} EP_HOST_{name}=$PORT{index}; "
-        ))
+        let inner = match port.get("containerPort") {
+            Some(Node::Scalar(Value::Number(number), _)) => {
+                Some(PortValue::Number(number.to_string()))
+            }
+            _ => None,
+        };
+        let is_published = inner.is_none()
+            || matches!(
+                port.get("hostPort"),
+                Some(Node::Scalar(Value::Number(_), _))
+            );
+        let host = is_published.then_some(PortValue::Host(index));
+        let values = [
+            ("ENDPOINT", inner.clone().or(host.clone())),
+            ("EP_HOST", host),
+            ("EP_CONTAINER", inner),
+        ];
+        let variables = values
+            .into_iter()
+            .filter_map(|(prefix, value)| Some((format!("{prefix}_{name}"), value?)));
+        Some(variables.collect())
+    });
+    endpoints.collect()
+}
+
+/// Shell commands that set these variables.
+fn export_commands(endpoints: &[Vec<(String, PortValue)>]) -> String {
+    let commands = endpoints.iter().map(|variables| {
+        let assignments = variables.iter().map(|(name, value)| match value {
+            PortValue::Host(index) => format!("{name}=$PORT{index}"),
+            PortValue::Number(number) => format!("{name}={number}"),
+        });
+        format!("export {}; ", Vec::from_iter(assignments).join(" "))
     });
     commands.collect()
+}
+
+/// Adds variables that the agent fills in. The texts of the pod keep their meaning.
+fn add_expanded_variables(app: &mut Node, variables: impl Iterator<Item = (String, PortValue)>) {
+    escape_texts(app);
+    elements_at(app, "sidecars")
+        .iter_mut()
+        .for_each(escape_texts);
+    set_field(app, "expand", Node::from_json(json!(true)), NO_LINE);
+    for (name, value) in variables {
+        let text = match value {
+            PortValue::Host(index) => format!("${{PORT{index}}}"),
+            PortValue::Number(number) => number,
+        };
+        set_field(
+            app,
+            &format!("env.{name}"),
+            Node::from_json(json!(text)),
+            NO_LINE,
+        );
+    }
+}
+
+/// Protects `env` and `args` of an app or sidecar from `expand`.
+fn escape_texts(target: &mut Node) {
+    let escape_text = |node: &mut Node| {
+        if let Node::Scalar(Value::String(text), _) = node {
+            *text = escape(text);
+        }
+    };
+    elements_at(target, "args").iter_mut().for_each(escape_text);
+    if let Some(Node::Object(variables)) = node_at(target, "env") {
+        variables
+            .iter_mut()
+            .map(|it| &mut it.value)
+            .for_each(escape_text);
+    }
 }
 
 /// Moves the command and the resources of a container to an app or sidecar.
@@ -263,9 +382,6 @@ fn move_command_and_resources(container: &mut Node, target: &mut Node, port_expo
     if let Some(Node::Scalar(Value::String(command), _)) = node_at(container, "exec.command.shell")
     {
         command.insert_str(0, port_exports);
-    } else if !port_exports.is_empty() {
-        // Only a shell command can export the variables of the ports, so this pod must be refused.
-        mark_exec_as_untranslatable(container);
     }
     let fields = [
         ("exec.command.shell", "cmd"),
@@ -283,12 +399,6 @@ fn move_command_and_resources(container: &mut Node, target: &mut Node, port_expo
     remove_if_default(container, "resources.gpus", &json!(0));
 }
 
-/// Makes `pod_to_app` refuse the pod because of this container's `exec`. A refusal names the first value that is left
-/// in the pod, so the whole container is replaced by a placeholder `exec` that no step moves out.
-fn mark_exec_as_untranslatable(container: &mut Node) {
-    *container = Node::from_json(json!({"exec": "no shell"}));
-}
-
 /// Moves an HTTP or TCP check into the form of an app, which names its port by index.
 fn take_health_check(source: &mut Node, ports: &[Node]) -> Option<Node> {
     let kind = ["http", "tcp"]
@@ -298,10 +408,17 @@ fn take_health_check(source: &mut Node, ports: &[Node]) -> Option<Node> {
     let index = ports
         .iter()
         .position(|it| it.get("name") == Some(endpoint))?;
-    let protocol = format!("MESOS_{}", kind.to_uppercase());
+    let scheme = match node_at(source, "http.scheme") {
+        Some(Node::Scalar(Value::String(scheme), _)) => Some(scheme.to_uppercase()),
+        _ => None,
+    };
+    let scheme = scheme.filter(|it| it == "HTTP" || it == "HTTPS");
+    if scheme.is_some() {
+        take_field(source, "http.scheme");
+    }
+    let protocol = format!("MESOS_{}", scheme.unwrap_or_else(|| kind.to_uppercase()));
     let mut check = Node::from_json(json!({"protocol": protocol, "portIndex": index}));
     take_field(source, &format!("{kind}.endpoint"));
-    remove_if_default(source, "http.scheme", &json!("HTTP"));
     move_fields(source, &mut check, &[("http.path", "path")]);
     move_fields(source, &mut check, &CHECK_FIELDS.map(|it| (it, it)));
     Some(check)
@@ -354,16 +471,45 @@ pods:
     }
 
     #[test]
+    fn a_pod_on_a_bridge_needs_no_shell() {
+        let body = translated(
+            "
+pods:
+- id: shop
+  networks: [{mode: container/bridge}]
+  containers:
+  - name: web
+    image: {kind: DOCKER, id: web}
+    endpoints: [{name: http, containerPort: 80, hostPort: 0, protocol: [http]}]
+    healthCheck: {http: {endpoint: http, scheme: https}}
+  - {name: helper, image: {id: helper}, exec: {command: {argv: ['${TEXT}']}}}
+",
+        )
+        .unwrap();
+        assert_eq!(body["container"]["portMappings"][0]["containerPort"], 80);
+        assert_eq!(body["env"]["ENDPOINT_HTTP"], "80");
+        assert_eq!(body["env"]["EP_HOST_HTTP"], "${PORT0}");
+        assert_eq!(body["sidecars"][0]["args"][0], "$${TEXT}");
+        assert_eq!(body["healthChecks"][0]["protocol"], "MESOS_HTTPS");
+        let defaults = app::Defaults {
+            role: "*",
+            network: None,
+        };
+        let app = app::with_defaults(&PathId::new("shop").unwrap(), &body, defaults).unwrap();
+        assert_eq!(app.unsupported_reason(), None);
+    }
+
+    #[test]
     fn the_field_that_cannot_be_translated_is_named() {
         for (from, to, path) in [
-            ("mode: host", "mode: container", "networks.0.mode"),
+            ("[tcp]", "[sctp]", "containers.0.endpoints.0.protocol.0"),
             (
                 "hostPort: 0",
                 "hostPort: 80",
                 "containers.0.endpoints.0.hostPort",
             ),
             ("name: web", "image: {id: web}", "containers.0.image.id"),
-            ("shell: ./help", "argv: [help]", "containers.1.exec"),
+            ("name: helper", "user: nobody", "containers.1.user"),
             (
                 "containers:",
                 "containers:\n  - {name: logger}",

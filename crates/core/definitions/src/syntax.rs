@@ -4,6 +4,7 @@ use anyhow::Context as _;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
+use crate::foreign_formats::refuse_hcl;
 use crate::yaml_reader::read_yaml;
 
 /// A JSON or YAML value.
@@ -35,6 +36,7 @@ pub struct Member {
 pub fn parse(text: &str) -> anyhow::Result<Vec<Node>> {
     // Files that were joined may each have begun with a byte-order mark.
     let text = &text.replace("\n\u{feff}", "\n");
+    refuse_hcl(text)?;
     if !is_meant_as_json(text) {
         return read_yaml(text).map_err(|error| {
             // The parser's advice on duplicate keys is for programmers, not for the author of the file.

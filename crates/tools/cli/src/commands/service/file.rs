@@ -73,6 +73,8 @@ impl ServiceDefinitions {
         mut document: Document,
         warnings: &mut Vec<FieldWarning>,
     ) -> anyhow::Result<()> {
+        regency_definitions::foreign_formats::refuse_document(&document.node)
+            .map_err(|error| error.context(document.file.display().to_string()))?;
         // Unwraps `{"apps": …}` and `{"app": …}`, the responses of `GET /v2/apps` and `GET /v2/apps/ID`.
         if let Node::Object(members) = &mut document.node
             && matches!(&members[..], [only] if only.key == "apps" || only.key == "app")
