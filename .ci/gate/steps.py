@@ -147,6 +147,7 @@ def _downloads() -> list[Step]:
             "chaos-tests/support/environment chaos-tests/clients/metronome",
             (),
         ),
+        download("dcos", "DC/OS's client", "chaos-tests/clients/dcos/run --install", has.programs("micromamba")),
         download("discovery", "Traefik 3", "chaos-tests/system/discovery/run --install", has.programs("micromamba")),
         download(
             "applications",
@@ -375,6 +376,7 @@ def _black_box_tests() -> list[Step]:
             "build-tests",
             "get-metronome",
         ),
+        test("dcos", "its command line, and its paths", f"chaos-tests/clients/dcos/run {PROGRAM}", 120, "get-dcos"),
         test(
             "credentials",
             "answers are those of Mesos",

@@ -5,6 +5,7 @@
 //! | `/api/v1/scheduler` | the Mesos v1 scheduler API | `scheduler` |
 //! | `/regency`, `/v2`, `/v1/jobs` and below | our API, and those of Marathon and Metronome | the table in `routes` |
 //! | `/clusters/NAME/…` | the same APIs of a peer cluster | `clusters` |
+//! | `/service/marathon/…`, `/service/metronome/…`, `/mesos/…` | the same routes, for clients of DC/OS | `dcos` |
 //! | `/openapi.json` | the description of these APIs, without those of Mesos | `openapi` |
 //! | `/` | a list of routes; in a browser, the overview page | `index` |
 //! | `/master/mesos.…` | messages of the native driver, which are refused | `native_driver` |
@@ -16,6 +17,7 @@ mod agent_files;
 #[cfg(test)]
 mod client_tests;
 pub(crate) mod clusters;
+pub(crate) mod dcos;
 #[cfg(test)]
 mod document_tests;
 #[cfg(test)]
@@ -96,6 +98,7 @@ pub(crate) fn routers(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
             "/clusters/{*path}",
             any(clusters::peer_proxy::without_peers),
         )
+        .route("/capabilities", get(dcos::capabilities))
         .route("/ping", get(marathon::ping::handle))
         .merge(native_driver::routes())
         .method_not_allowed_fallback(responses::no_such_method)

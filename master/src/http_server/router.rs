@@ -56,7 +56,8 @@ impl Dispatcher {
             // A request for another cluster is authenticated like a local one.
             request = peer_proxy::strip_prefix(request);
         }
-        let request = attach_route_access(normalize_path(drop_agent_stream(request)));
+        let request = normalize_path(drop_agent_stream(request));
+        let request = attach_route_access(api::dcos::strip_prefix(request));
         let access = &self.cx.access;
         let login_prompt = web::LoginPrompt::for_request(&self.cx, &request);
         let (caller, request) = match (realm::authenticate(access, request).await, login_prompt) {

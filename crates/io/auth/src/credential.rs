@@ -27,7 +27,12 @@ pub(crate) fn has_basic_scheme(headers: &HeaderMap) -> bool {
 
 impl Credential {
     pub(crate) fn from_headers(headers: &HeaderMap, policy: &Policy) -> Option<Self> {
-        let (scheme, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+        let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
+        // The form of DC/OS (`DCOSAcsAuth` in `http.py` of its package `dcos`).
+        if let Some(token) = header.strip_prefix("token=") {
+            return Some(Self::token(token.as_bytes(), policy));
+        }
+        let (scheme, value) = header.split_once(' ')?;
         match scheme.to_ascii_lowercase().as_str() {
             "bearer" => Some(Self::token(value.as_bytes(), policy)),
             "basic" => {
