@@ -37,6 +37,7 @@ NOT_VISITED = {
     "a restore": "snapshot release, job release, job stop-orphan, agents group destroy-orphan, volume destroy",
     "an unreachable agent or peer": "service wipe, job give-up",
     "authentication or a second key": "token create, token list, token self, token revoke, secret reencrypt",
+    "Docker": "volume release",
     "an OpenID provider": "login, logout",
     "a cluster of their own": "local, chaos run, chaos replay",
 }

@@ -7,9 +7,14 @@ const NOMAD_ADVICE: &str =
 
 /// Fails if a text begins like a job in Nomad's HCL.
 pub(crate) fn refuse_hcl(text: &str) -> anyhow::Result<()> {
-    let is_comment = |line: &str| ["#", "//", "/*", "*"].iter().any(|it| line.starts_with(it));
-    let mut lines = text.lines().map(str::trim);
-    let first = lines.find(|it| !it.is_empty() && !is_comment(it));
+    let mut rest = text.trim_start();
+    let comments = [("#", "\n"), ("//", "\n"), ("/*", "*/")];
+    while let Some((_, end)) = comments.iter().find(|(start, _)| rest.starts_with(start)) {
+        rest = rest
+            .split_once(end)
+            .map_or("", |(_, after)| after.trim_start());
+    }
+    let first = rest.lines().next();
     let header = first
         .and_then(|it| it.split_once('{'))
         .map(|(header, _)| header);
@@ -53,7 +58,7 @@ mod tests {
                 Some("HCL"),
             ),
             (
-                "/*\n * tag\n */\nvariable \"tag\" { default = 1 }",
+                "/* The\n   tag */\nvariable \"tag\" { default = 1 }",
                 Some("HCL"),
             ),
             (

@@ -6,6 +6,7 @@
 use regency_state::model::{Agent, AgentPhase};
 use regency_state::{ForgetAgents, State};
 use regency_types::{AgentId, ClusterTime, DurationMs};
+use regency_workload::template::may_have_external_volume;
 
 /// Most agents in one log entry.
 const FORGOTTEN_MAX: usize = 1000;
@@ -28,7 +29,8 @@ struct RetainedAgent<'a> {
 /// The commands that forget the agents beyond the limits.
 ///
 /// An agent with persistent volumes is exempt from both limits: their data would be lost with the agent's id,
-/// and a framework may still wait for it.
+/// and a framework may still wait for it. So is one whose instance has an external volume: it would count as ended,
+/// and get a successor, while it may still write.
 #[must_use]
 pub fn forget_commands(
     state: &State,
@@ -41,7 +43,7 @@ pub fn forget_commands(
     let mut forgotten = beyond_limits(gone, now, limits);
     let unreachable = state
         .agents()
-        .filter_map(|agent| unreachable_without_volumes(agent));
+        .filter_map(|agent| unreachable_without_volumes(state, agent));
     forgotten.extend(beyond_limits(unreachable, now, limits));
     let entries = forgotten.chunks(FORGOTTEN_MAX);
     entries
@@ -51,11 +53,16 @@ pub fn forget_commands(
         .collect()
 }
 
-fn unreachable_without_volumes(agent: &Agent) -> Option<RetainedAgent<'_>> {
+fn unreachable_without_volumes<'a>(state: &State, agent: &'a Agent) -> Option<RetainedAgent<'a>> {
     let AgentPhase::Unreachable { since, .. } = agent.phase else {
         return None;
     };
-    let has_no_volume = agent.checkpointed.persistent_volumes().is_empty();
+    let built_in = agent.tasks.iter().filter(|key| key.framework.is_builtin());
+    let mut unended = built_in
+        .filter_map(|key| state.task(key))
+        .filter(|it| !it.is_terminal());
+    let has_no_volume = agent.checkpointed.persistent_volumes().is_empty()
+        && !unended.any(|it| may_have_external_volume(&it.info.to_bytes()));
     has_no_volume.then_some(RetainedAgent {
         since,
         agent: &agent.id,

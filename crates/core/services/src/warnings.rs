@@ -158,7 +158,13 @@ fn external_volume_warnings(earlier: Option<&App>, app: &App) -> Vec<String> {
         before.is_some_and(|it| it != *volume)
     });
     let mut warnings = Vec::from_iter(changed.map(|(_, volume)| {
-        format!("the options of its external volume '{}' change, but count only when Docker creates it; an agent that has it with other options refuses the instance", volume.name)
+        format!("the options of its external volume '{}' change, but count only when Docker creates it; an agent that has it with other options may refuse the instance", volume.name)
+    }));
+    let local = app
+        .external_volumes()
+        .filter(|(_, it)| it.is_local_folder());
+    warnings.extend(local.map(|(_, volume)| {
+        format!("its external volume '{}' has the driver 'local' and no device, so it is empty on each further agent; use a persistent volume, which keeps the instance with its data", volume.name)
     }));
     if app.has_external_volumes() && app.has_own_unreachable_timeouts() {
         warnings.push("its unreachableStrategy has no effect: an instance with an external volume is replaced only when it has ended, or its agent is marked gone".to_owned());

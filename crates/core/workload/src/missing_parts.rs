@@ -13,7 +13,7 @@ struct MissingPart {
     remedy: &'static str,
 }
 
-const MISSING_PARTS: [MissingPart; 5] = [
+const MISSING_PARTS: [MissingPart; 6] = [
     MissingPart {
         is_named_by: |word| word.contains("libmesos") || word.starts_with("MESOS_NATIVE_"),
         what: "libmesos, whose protocol the masters refuse",
@@ -36,6 +36,21 @@ const MISSING_PARTS: [MissingPart; 5] = [
         is_named_by: |word| word == "DCOS_SERVICE_PORT_INDEX",
         what: "a route of Admin Router, /service/NAME",
         remedy: "publish that port with Traefik",
+    },
+    MissingPart {
+        is_named_by: |word| {
+            let addresses = [
+                "//master.mesos/",
+                "//leader.mesos/",
+                "marathon.mesos:8080",
+                "master.mesos:8080",
+                "leader.mesos:8080",
+            ];
+            // An app's name is below `marathon.mesos`.
+            addresses.iter().any(|it| word.contains(it)) && !word.contains(".marathon.mesos")
+        },
+        what: "Admin Router or Marathon at a port of DC/OS",
+        remedy: "give the masters' HTTP port, which is 5050 by default",
     },
     MissingPart {
         is_named_by: |word| word.contains("/opt/mesosphere") && !word.contains("libmesos"),
@@ -124,6 +139,9 @@ mod tests {
             ("my.zookeeper:2181", None),
             ("broker.kafka.l4lb.thisdcos.directory:9092", Some("VIP")),
             ("db.marathon.l4lb.thisdcos.directory:5432", None),
+            ("http://master.mesos/service/marathon", Some("HTTP port")),
+            ("http://marathon.mesos:8080", Some("HTTP port")),
+            ("http://web.marathon.mesos:8080", None),
             ("/opt/mesosphere/bin/python", Some("/opt/mesosphere")),
         ] {
             let warnings = dcos_warnings(&json!({"args": ["a", text]}));

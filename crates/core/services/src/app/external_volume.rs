@@ -76,6 +76,14 @@ impl ExternalVolume {
         }
     }
 
+    /// Whether it is a folder of each agent, as Docker's driver `local` makes one without options.
+    pub(crate) fn is_local_folder(&self) -> bool {
+        self.options
+            .get(DRIVER_OPTION)
+            .is_some_and(|it| it == "local")
+            && !self.options.contains_key("dvdi/device")
+    }
+
     fn validate(&self, add: &mut impl FnMut(&str, String)) {
         // Docker's rule for its own volumes (`RestrictedNameChars` in `daemon/names/names.go` of moby).
         let is_name = self.name.len() <= NAME_BYTES_MAX

@@ -42,6 +42,7 @@ pub(super) fn add_writes(inputs: RoundInputs<'_>, index: &AppIndex, round: &mut 
     // The cleanup comes last, so it is the first to be left out.
     let writes = std::mem::take(&mut round.writes)
         .into_iter()
+        .chain(catalog.reported_owner_writes())
         .chain(deployment_writes)
         .chain(version_removals)
         .chain(failure_history::writes(inputs, index));

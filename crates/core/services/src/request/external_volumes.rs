@@ -32,7 +32,14 @@ impl Draft<'_> {
                         first.id, app.id
                     )));
                 }
-                self.check_owner(app, name)?;
+                let stored = self.catalog.definition(&app.id);
+                let only_stops = app.instances == 0
+                    && stored.is_some_and(|it| it.app.external_volume(name).is_some());
+                match self.check_owner(app, name) {
+                    // After a restore, the volume of a stored app may be another's.
+                    Err(_) if only_stops => continue,
+                    checked => checked?,
+                }
                 let owner = VolumeOwner::from_app(app);
                 if self
                     .catalog
@@ -70,7 +77,7 @@ impl Draft<'_> {
                 }
                 refusal(self.describe_app(&owner.app, &owner.run_as()))
             }
-            // After a restore, an instance may have a volume that the backup does not know.
+            // After a restore, the engine may not have recorded the owner yet.
             None => match self
                 .catalog
                 .external_volume_users(name)

@@ -2,6 +2,7 @@
 
 use prost::Message;
 use prost::bytes::Bytes;
+use regency_wire::labels::EXTERNAL_VOLUMES_LABEL;
 use regency_wire::upstreams::{self, BoundUpstreams};
 use regency_wire::v1::{HealthCheck, Labels, TaskInfo};
 
@@ -99,7 +100,7 @@ impl InstanceLabels {
             ),
             (WITHHELD_LABEL, withheld.unwrap_or_default()),
             (
-                "external",
+                EXTERNAL_VOLUMES_LABEL,
                 comma_separated(app.external_volumes().map(|(_, it)| &it.name)),
             ),
         ];
@@ -157,7 +158,7 @@ impl InstanceLabels {
             is_canary: label("canary").is_some(),
             has_health_check: task.health_check.is_some(),
             upstreams: upstreams::from_task(task).ok()?,
-            external_volumes: label("external").map_or_else(Vec::new, |names| {
+            external_volumes: label(EXTERNAL_VOLUMES_LABEL).map_or_else(Vec::new, |names| {
                 names.split(',').map(str::to_owned).collect()
             }),
             warm_up_seconds: numbers("uptime")?.first().copied(),

@@ -1,5 +1,6 @@
 //! Tests of external volumes: their translation, their owners, and that no two instances have one.
 
+use regency_leader_core::registry::{RegistryLimits, forget_commands};
 use regency_services::{Rights, RunAs, view};
 use regency_wire::abilities::{self, Ability};
 use regency_wire::v1::TaskInfo;
@@ -189,6 +190,11 @@ fn nothing_starts_while_an_unreachable_instance_may_have_the_volume() {
         cluster.pass(60_000);
         assert_eq!(n_unended(&cluster), 1, "{request:?}");
     }
+    let limits = RegistryLimits {
+        max_age: DurationMs(0),
+        max_count: 0,
+    };
+    assert_eq!(forget_commands(&cluster.state, cluster.now, limits), []);
     partitions::reregister(&mut cluster, &agent);
     cluster.pass(10_000);
     cluster.settle();
@@ -199,41 +205,73 @@ fn nothing_starts_while_an_unreachable_instance_may_have_the_volume() {
     );
 }
 
-/// As after the restore of a backup from before the first app.
 #[test]
-fn an_instance_keeps_other_apps_off_its_volume_without_a_record_of_the_owner() {
+fn after_a_restore_a_volume_belongs_to_the_app_that_has_it() {
+    for backup_has_other_owner in [false, true] {
+        let mut cluster = with_docker();
+        if backup_has_other_owner {
+            cluster.put("old", database(json!({"instances": 0})));
+            cluster.settle();
+        }
+        let backup = cluster.state.clone();
+        if backup_has_other_owner {
+            cluster
+                .submit(&Request::DeleteApp(id("old")), false)
+                .unwrap();
+            cluster
+                .submit(&Request::ReleaseVolume("orders".to_owned()), false)
+                .unwrap();
+        }
+        cluster.put("new", database(json!({})));
+        cluster.settle();
+        restores::restore_backup(&mut cluster, backup, |_| {});
+        cluster.pass(600_000);
+        let list = view::volume::list(&cluster.catalog, &cluster.state, &Unrestricted, &|_| true);
+        assert_eq!(list.external[0].app.as_deref(), Some("/new"));
+        cluster
+            .submit(&Request::DeleteApp(id("new")), false)
+            .unwrap();
+        cluster.settle();
+        assert!(
+            refusal(&mut cluster, &put("old", database(json!({})))).contains("belongs to /new")
+        );
+        cluster.put("new", database(json!({})));
+    }
+}
+
+#[test]
+fn an_app_starts_only_on_a_volume_that_is_its_own_and_free() {
     let mut cluster = with_docker();
     cluster.put("db", database(json!({})));
     cluster.settle();
-    let write = |cluster: &mut Fixture, owner: Option<Value>| {
+    let give_to = |cluster: &mut Fixture, app: &str| {
         let key = "services/external/orders".to_owned();
-        let write = match owner {
-            Some(owner) => regency_workload::document::put(&cluster.state, key, &owner, None),
-            None => regency_workload::document::remove(&cluster.state, key),
-        };
-        cluster.commit(Command::WriteDocuments(WriteDocuments {
-            writes: vec![write],
-        }));
+        let owner = json!({"app": app, "user": "root", "role": "*"});
+        let writes = vec![regency_workload::document::put(
+            &cluster.state,
+            key,
+            &owner,
+            None,
+        )];
+        cluster.commit(Command::WriteDocuments(WriteDocuments { writes }));
+        cluster.pass(60_000);
     };
-    write(&mut cluster, None);
-    assert!(refusal(&mut cluster, &put("copy", database(json!({})))).contains("belongs to /db"));
-    write(
-        &mut cluster,
-        Some(json!({"app": "/copy", "user": "root", "role": "*"})),
-    );
+    give_to(&mut cluster, "/copy");
     cluster.put("copy", database(json!({})));
     cluster.pass(60_000);
-    assert_eq!(n_unended(&cluster), 1);
     assert!(
         cluster
             .reason()
             .to_string()
             .contains("still has its external volume")
     );
+    give_to(&mut cluster, "/db");
     cluster
         .submit(&Request::DeleteApp(id("db")), false)
         .unwrap();
     cluster.settle();
+    assert_eq!(n_unended(&cluster), 0);
+    give_to(&mut cluster, "/copy");
     assert_eq!(cluster.tasks("copy").len(), 1);
 }
 
@@ -247,6 +285,7 @@ fn a_change_warns_of_what_will_not_work() {
         "unreachableStrategy": {"inactiveAfterSeconds": 1, "expungeAfterSeconds": 2},
     }));
     body["container"]["volumes"][0]["external"]["size"] = json!(6);
+    body["container"]["volumes"][0]["external"]["options"] = json!({"dvdi/driver": "local"});
     let before = cluster.catalog.clone();
     let deployment = cluster.submit(&put("db", body), true).unwrap();
     let warnings = cluster
@@ -256,6 +295,7 @@ fn a_change_warns_of_what_will_not_work() {
         "Admin Router",
         "network 'dcos'",
         "'orders' change",
+        "empty on each further agent",
         "unreachableStrategy",
     ];
     assert_eq!(warnings.len(), expected.len(), "{warnings:?}");

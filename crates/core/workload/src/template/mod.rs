@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use regency_types::DurationMs;
+use regency_wire::labels::{EXTERNAL_VOLUMES_LABEL, INSTANCE_LABEL_PREFIX};
 use regency_wire::v1::{self, TaskInfo};
 use regency_wire::validate;
 
@@ -73,6 +74,16 @@ pub fn longest_stop(info: &[u8]) -> Option<DurationMs> {
     let members = task.regency.iter().flat_map(|it| &it.members);
     let n_sidecars = members.filter(|it| it.sidecar()).count() as u64;
     Some(DurationMs(grace_ms.saturating_mul(1 + n_sidecars)))
+}
+
+/// Whether the task with this encoded `TaskInfo` is an instance with an external volume, or cannot be read.
+#[must_use]
+pub fn may_have_external_volume(info: &[u8]) -> bool {
+    let Ok(task) = TaskInfo::decode(info) else {
+        return true;
+    };
+    let mut labels = task.labels.iter().flat_map(|it| &it.labels);
+    labels.any(|it| it.key.strip_prefix(INSTANCE_LABEL_PREFIX) == Some(EXTERNAL_VOLUMES_LABEL))
 }
 
 /// Checks the command and the size of a sample task, so that a definition is refused now and not at each launch.
