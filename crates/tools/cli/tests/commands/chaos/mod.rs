@@ -3,6 +3,7 @@
 mod campaigns;
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, Output, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -136,12 +137,15 @@ fn start_external_cluster(dir: &Path) -> (ExternalCluster, String) {
                 .map(|arg| format!("'{}'", arg.as_str().expect("text")));
             let argv = argv.collect::<Vec<_>>().join(" ");
             let log = member["log"].as_str().expect("a log");
+            symlink(log, pid_file.with_extension("log")).expect("a link");
+            // Fields 3 and 20 are the state and the number of threads (proc_pid_stat(5)). A zombie keeps its locks and
+            // ports until its last thread has left its write to the disk.
             file.push_str(&format!(
                 "[[{kind}]]\nid = {}\nhttp = {}\nkill = \"kill -9 {pid}\"\n\
                  freeze = \"kill -STOP {pid}\"\nthaw = \"kill -CONT {pid}\"\n\
                  start = \"nohup {argv} >>{log} 2>&1 </dev/null & echo $! >{}\"\n\
-                 state = \"\"\"case $(sed -n 's/^State:\\\\t//p' /proc/{pid}/status 2>/dev/null) in \
-                 ''|Z*) echo gone;; T*) echo frozen;; *) echo runs;; esac\"\"\"\n\n",
+                 state = \"\"\"case $(cut -d ' ' -f 3,20 /proc/{pid}/stat 2>/dev/null) in \
+                 ''|[ZX]' '[01]) echo gone;; T*) echo frozen;; *) echo runs;; esac\"\"\"\n\n",
                 member["id"],
                 member["http"],
                 pid_file.display(),
@@ -161,17 +165,23 @@ fn freezing_fault(dir: &Path) -> String {
     )
 }
 
-/// Whether all processes of the cluster are running.
-fn all_run(dir: &Path) -> bool {
+/// The members of the cluster that do not run, each with its state and the end of its log.
+fn stopped_members(dir: &Path) -> Vec<String> {
     let files = std::fs::read_dir(dir).expect("a directory");
     let paths = files.map(|file| file.expect("a file").path());
-    let mut pids = paths.filter(|path| path.extension().is_some_and(|ext| ext == "pid"));
-    pids.all(|path| {
-        let pid = std::fs::read_to_string(path).expect("a pid");
+    let pids = paths.filter(|path| path.extension().is_some_and(|ext| ext == "pid"));
+    let stopped = pids.filter_map(|path| {
+        let pid = std::fs::read_to_string(&path).expect("a pid");
         // Empty for a moment, while it is written.
-        let pid = pid.trim().parse::<i32>();
-        pid.is_ok_and(|pid| observe(pid) == ProcessState::Runs)
-    })
+        let state = pid.trim().parse().map_or(ProcessState::Gone, observe);
+        (state != ProcessState::Runs).then(|| {
+            let log = text(&std::fs::read(path.with_extension("log")).expect("a log"));
+            let lines: Vec<&str> = log.lines().collect();
+            let end = lines[lines.len().saturating_sub(5)..].join("\n");
+            format!("{} is {state:?}:\n{end}", path.display())
+        })
+    });
+    stopped.collect()
 }
 
 #[test]
@@ -195,14 +205,20 @@ fn an_interrupted_run_leaves_no_process_dead_or_frozen() {
             .stderr(Stdio::piped())
             .spawn()
             .expect("the binary runs");
-        eventually_blocking(|| assert!(!all_run(dir.path()), "{kind} is not injected"));
+        eventually_blocking(|| {
+            let stopped = stopped_members(dir.path());
+            assert!(!stopped.is_empty(), "{kind} is not injected");
+        });
         let pid = Pid::from_raw(i32::try_from(run.id()).expect("a pid"));
         kill(pid, Signal::SIGINT).expect("it runs");
         let output = run.wait_with_output().expect("an end");
         let error = text(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{kind}: {error}");
         assert!(error.contains("interrupted by"), "{kind}: {error}");
-        eventually_blocking(|| assert!(all_run(dir.path()), "{kind} is not undone"));
+        eventually_blocking(|| {
+            let stopped = stopped_members(dir.path()).join("\n");
+            assert!(stopped.is_empty(), "{kind} is not undone: {stopped}");
+        });
     }
 }
 
