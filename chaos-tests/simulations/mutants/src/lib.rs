@@ -384,6 +384,8 @@ mutants! {
         GuardEndsWithRoutes,
         /// A guarded path is open while its new app waits at a gate.
         GuardWaitsAtGate,
+        /// An unreachable instance is replaced after its app's timeout, although it has an external volume.
+        ExternalVolumeChangesHands,
     }
 }
 

@@ -8,7 +8,7 @@ use super::profile::Profile;
 use super::{generator, history};
 
 /// Each seed is tried in these.
-const PROFILES: [Profile; 7] = [
+const PROFILES: [Profile; 8] = [
     Profile::Together,
     Profile::Mixed,
     Profile::Sickness,
@@ -16,6 +16,7 @@ const PROFILES: [Profile; 7] = [
     Profile::Discovery,
     Profile::Preemption,
     Profile::Lasting,
+    Profile::ExternalVolumes,
 ];
 
 /// The first history that breaks a rule with the defect and none without it, in words.
