@@ -14,6 +14,10 @@ use super::*;
 use crate::disk::DiskMonitor;
 use crate::log::store::tests::proposal;
 
+/// More than the longest retry of these tests, which could otherwise never succeed. That has five calls: its own
+/// truncation, a group of a truncation, a purge and a vote, and a sync.
+const CALLS_PER_FAILURE: usize = 7;
+
 /// An engine whose writes periodically fail with a full disk, after doing half of the work.
 struct FullDiskEngine {
     engine: Box<dyn LogEngine>,
@@ -128,7 +132,7 @@ async fn a_full_disk_loses_nothing(kind: EngineKind) {
         mut log,
         end,
         calls,
-    } = crowded(kind, dir.path(), 5);
+    } = crowded(kind, dir.path(), CALLS_PER_FAILURE);
     let mut next = 0;
     for round in 1..=6 {
         for _ in 0..3 {
