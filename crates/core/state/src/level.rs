@@ -37,12 +37,16 @@
 //! | 22 | compressed entries; an update of a living instance is acknowledged when it is applied |
 //! | 23 | in documents, the application of an app or job, tokens from logins, and runs that their home cluster holds |
 //! | 24 | in documents, external volumes and their owners, and init steps and sidecars on Docker's networks |
+//! | 25 | what release 0.6.0 adds |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 24;
+pub const FEATURE_LEVEL: u32 = 25;
+
+/// The level of the previous release. A master applies entries of every level, but leads only at this one or above.
+pub const FEATURE_LEVEL_FLOOR: u32 = 24;
 
 /// The level from which on apps have external volumes, and members on Docker's networks.
 pub const FEATURE_LEVEL_CONTAINERS: u32 = 24;
