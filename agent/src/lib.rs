@@ -29,7 +29,6 @@ mod security;
 mod session;
 pub mod shim;
 pub mod shutdown;
-#[cfg(feature = "simulation")]
 pub mod simulation;
 mod state;
 mod store;

@@ -42,7 +42,6 @@ pub mod recover;
 mod removed_members;
 mod server;
 mod server_changes;
-#[cfg(feature = "simulation")]
 pub mod simulation;
 mod snapshot;
 mod startup;
@@ -69,7 +68,6 @@ pub use network::{MemberReport, MisconfiguredPeer, ProcessReport, RolledBack};
 pub use offline::{RestoreError, RestoreOutcome, RestoreRequest, restore_snapshot};
 pub use quorum::autopilot::AutopilotConfig;
 pub use regency_log_engine::EngineError;
-#[cfg(feature = "failpoints")]
 pub use regency_log_engine::failpoint::enable_small_limits;
 pub use snapshot::{
     SnapshotError, SnapshotMember, SnapshotProgress, SnapshotSummary, inspect_snapshot,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-#[cfg(feature = "simulation")]
 thread_local! {
     /// Start time of the simulator.
     static ORIGIN: std::time::Instant = std::time::Instant::now();
@@ -11,7 +10,6 @@ thread_local! {
 /// Time since the machine started, the time it was suspended included: a leader that slept has
 /// missed its successor's election as much as one that was frozen.
 pub(crate) fn now() -> Duration {
-    #[cfg(feature = "simulation")]
     if regency_runtime::simulated() {
         return ORIGIN.with(std::time::Instant::elapsed);
     }

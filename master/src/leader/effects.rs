@@ -11,7 +11,7 @@ use regency_wire::v1;
 use regency_wire::v1::scheduler::Event;
 
 use super::Leader;
-use crate::failpoint::failpoint;
+use crate::failpoint;
 use crate::metrics;
 use crate::query;
 
@@ -43,7 +43,7 @@ fn execute(leader: &Leader, state: &State, effect: &Effect) {
     match effect {
         Effect::SendOffers { framework, offers } => {
             if let Some(stream) = leader.streams.get(framework) {
-                failpoint!(before("offer"));
+                failpoint::before("offer");
                 stream.send_offers(state, offers);
                 leader
                     .failover
@@ -67,7 +67,7 @@ fn execute(leader: &Leader, state: &State, effect: &Effect) {
         }
         Effect::SendUpdate { task } => {
             if let Some(stream) = leader.streams.get(&task.framework) {
-                failpoint!(before("update"));
+                failpoint::before("update");
                 stream.send_update(state, task);
             }
         }

@@ -11,7 +11,6 @@ mod propose_error;
 mod read;
 mod reports;
 mod saved_snapshot;
-#[cfg(feature = "simulation")]
 mod simulated;
 mod status;
 mod transfer;

@@ -88,7 +88,6 @@ impl DiskMonitor {
     }
 
     /// The directory whose disk is watched.
-    #[cfg(feature = "simulation")]
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }

@@ -229,12 +229,9 @@ impl ServingGate {
     /// Lets the simulator check that `what` is not sent while the leader is in doubt. Simulated time does not advance
     /// between [`Self::wait_while_in_doubt`] and this call, so the gate must be open.
     pub fn note_send(&self, what: &'static str) {
-        #[cfg(feature = "simulation")]
         if regency_runtime::simulated() && self.is_in_doubt() {
             crate::simulation::sent_in_doubt(what);
         }
-        #[cfg(not(feature = "simulation"))]
-        let _ = what;
     }
 
     /// Waits until this leader steps down. Before that it may be in doubt, so [`Self::is_open`] has to be asked as

@@ -13,7 +13,6 @@ mod reader;
 mod request;
 mod retry;
 mod shared;
-#[cfg(feature = "simulation")]
 mod simulated;
 mod store;
 mod writer;

@@ -20,7 +20,6 @@ use super::memory::MemoryLog;
 use super::reader::LogReader;
 use super::request::{ResultSender, WriteRequest};
 use super::shared::{LogBounds, QUEUE_MAX, SharedLog, stopped};
-#[cfg(feature = "simulation")]
 use super::simulated::TaskWriter;
 use super::writer::{ReopenContext, Writer, WriterHandle};
 use crate::types::{Entry, LogId, TypeConfig, Vote, log_id};
@@ -30,7 +29,6 @@ pub(crate) struct LogStore {
     shared: Arc<SharedLog>,
     requests: mpsc::Sender<WriteRequest>,
     /// The writer of a simulated master, which has no writer thread.
-    #[cfg(feature = "simulation")]
     simulated: Option<TaskWriter>,
 }
 
@@ -90,7 +88,6 @@ impl LogStore {
         requests: mpsc::Sender<WriteRequest>,
     ) -> io::Result<(Self, WriterHandle)> {
         let shared = Arc::clone(&writer.shared);
-        #[cfg(feature = "simulation")]
         if regency_runtime::simulated() {
             let disk = writer
                 .reopen
@@ -111,7 +108,6 @@ impl LogStore {
         let store = Self {
             shared,
             requests,
-            #[cfg(feature = "simulation")]
             simulated: None,
         };
         Ok((store, WriterHandle(Mutex::new(Some(handle)))))
@@ -138,7 +134,6 @@ impl LogStore {
     /// Hands work to the writer.
     async fn send(&self, request: WriteRequest) -> io::Result<()> {
         self.requests.send(request).await.map_err(|_| stopped())?;
-        #[cfg(feature = "simulation")]
         if let Some(writer) = &self.simulated {
             writer.execute_inline();
         }

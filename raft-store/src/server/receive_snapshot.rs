@@ -93,8 +93,9 @@ impl RaftService {
         incoming: &mut Streaming<proto::SnapshotMessage>,
         on_progress: impl Fn() + Copy,
     ) -> Result<SnapshotFile, Status> {
-        #[cfg(feature = "simulation")]
-        crate::simulation::wait_for_disk(self.disk_monitor.dir()).await;
+        if regency_runtime::simulated() {
+            crate::simulation::wait_for_disk(self.disk_monitor.dir()).await;
+        }
         let bytes = announcement.bytes;
         let snapshots = self.snapshots.clone();
         let mut transfer = run_blocking(move || snapshots.receive(announcement, offset)).await?;

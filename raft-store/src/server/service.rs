@@ -276,10 +276,8 @@ impl RaftRpc for RaftService {
         let vote_request =
             convert::vote_request_from_proto(&message, own_vote).map_err(|e| malformed(&e))?;
         let vote_request = self.evidence.waive_lease(raft, vote_request);
-        #[cfg(feature = "simulation")]
         let requested_vote = vote_request.vote;
         let response = raft.vote(vote_request).await.map_err(stopped)?;
-        #[cfg(feature = "simulation")]
         crate::simulation::note_vote_request(raft, &requested_vote, response.vote_granted);
         Ok(Response::new(convert::vote_response_to_proto(&response)))
     }

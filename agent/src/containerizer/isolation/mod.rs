@@ -149,7 +149,6 @@ impl Isolation {
     }
 
     /// Measures only, and limits nothing.
-    #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn measuring() -> Self {
         let policy = LimitPolicy {
             caps_cpu_at_request: false,

@@ -16,6 +16,5 @@ mod frame;
 mod log;
 mod preallocation;
 
-#[cfg(feature = "simulation")]
 pub(crate) use log::RecoveredLog;
 pub(crate) use log::{Log, WriteError};

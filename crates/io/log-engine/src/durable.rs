@@ -13,7 +13,6 @@ use nix::libc::{EMFILE, ENFILE};
 /// # Errors
 /// When the disk fails. It cannot be believed any more then.
 pub fn sync_data(file: &File) -> io::Result<()> {
-    #[cfg(feature = "simulation")]
     if regency_runtime::simulated() {
         return crate::simulation::record_sync(file);
     }
@@ -25,7 +24,6 @@ pub fn sync_data(file: &File) -> io::Result<()> {
 /// # Errors
 /// As [`sync_data`].
 pub fn sync_all(file: &File) -> io::Result<()> {
-    #[cfg(feature = "simulation")]
     if regency_runtime::simulated() {
         return crate::simulation::record_sync(file);
     }

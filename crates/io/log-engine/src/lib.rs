@@ -21,7 +21,6 @@ mod preallocation;
 mod progress;
 mod record;
 mod segment;
-#[cfg(feature = "simulation")]
 pub mod simulation;
 mod sled;
 mod verified;

@@ -268,7 +268,6 @@ fn is_abandoned(connection: &QueuedConnection) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use regency_runtime::net::from_tokio;
     use regency_runtime::sockets::SocketBudget;
     use tokio::io::AsyncReadExt as _;
 
@@ -281,7 +280,7 @@ mod tests {
         let client = tokio::net::TcpStream::connect(listener.local_addr().expect("bound"));
         let (client, accepted) = tokio::join!(client, listener.accept());
         let (tcp, peer) = accepted.expect("accepted");
-        queue.push(from_tokio(tcp), peer);
+        queue.push(tcp.into(), peer);
         client.expect("connected")
     }
 

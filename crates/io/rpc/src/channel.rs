@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use regency_runtime::dial;
-use regency_runtime::net::{self, from_tokio};
+use regency_runtime::net;
 use regency_tls::{Connector, Stream};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
@@ -112,7 +112,7 @@ async fn connect_tcp(address: &str, settings: &ChannelSettings) -> io::Result<ne
         Some(socket) => dial::connect_staggered([socket], settings.connect_timeout).await,
         None => dial::connect(address, settings.connect_timeout).await,
     };
-    stream.map(from_tokio)
+    stream.map(net::TcpStream::from)
 }
 
 /// Makes a connection to `address` ("host:port") and closes it again.

@@ -45,58 +45,9 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that advances only when a test moves it.
-#[cfg(any(test, feature = "test-util"))]
-#[derive(Debug, Default)]
-pub struct FakeClock {
-    monotonic_ms: std::sync::atomic::AtomicU64,
-    wall_ms: std::sync::atomic::AtomicU64,
-}
-
-#[cfg(any(test, feature = "test-util"))]
-impl FakeClock {
-    /// A clock at zero on both sides.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Moves both clocks forward.
-    pub fn advance_ms(&self, ms: u64) {
-        use std::sync::atomic::Ordering;
-        self.monotonic_ms.fetch_add(ms, Ordering::SeqCst);
-        self.wall_ms.fetch_add(ms, Ordering::SeqCst);
-    }
-
-    /// Makes the wall clock jump; the monotonic one does not notice.
-    pub fn set_wall_ms(&self, ms: u64) {
-        self.wall_ms.store(ms, std::sync::atomic::Ordering::SeqCst);
-    }
-}
-
-#[cfg(any(test, feature = "test-util"))]
-impl Clock for FakeClock {
-    fn monotonic_ms(&self) -> u64 {
-        self.monotonic_ms.load(std::sync::atomic::Ordering::SeqCst)
-    }
-
-    fn wall(&self) -> WallTime {
-        WallTime(self.wall_ms.load(std::sync::atomic::Ordering::SeqCst))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_wall_clock_jump_does_not_move_monotonic_time() {
-        let clock = FakeClock::new();
-        clock.advance_ms(10);
-        clock.set_wall_ms(5);
-        assert_eq!(clock.monotonic_ms(), 10);
-        assert_eq!(clock.wall(), WallTime(5));
-    }
 
     #[test]
     fn the_system_clock_is_past_the_epoch_and_does_not_go_back() {

@@ -46,11 +46,9 @@ impl IdGenerator for RandomIds {
 }
 
 /// Ids 1, 2, 3 … so that a test can name them.
-#[cfg(any(test, feature = "test-util"))]
 #[derive(Debug, Default)]
 pub struct CountingIds(std::sync::atomic::AtomicU64);
 
-#[cfg(any(test, feature = "test-util"))]
 impl IdGenerator for CountingIds {
     fn uuid(&self) -> u128 {
         u128::from(self.0.fetch_add(1, std::sync::atomic::Ordering::SeqCst)) + 1

@@ -23,13 +23,9 @@ pub mod tasks;
 pub mod text;
 
 pub use backoff::Backoff;
-#[cfg(any(test, feature = "test-util"))]
-pub use clock::FakeClock;
 pub use clock::{Clock, SystemClock};
 pub use completion::run_to_completion;
-#[cfg(any(test, feature = "test-util"))]
-pub use ids::CountingIds;
-pub use ids::{IdGenerator, RandomIds};
+pub use ids::{CountingIds, IdGenerator, RandomIds};
 pub use shutdown::{StopSignal, stop_signal};
 pub use simulation::{simulated, spawn_blocking};
 pub use tasks::{AsyncExitReason, AsyncTaskExit, TaskSet, spawn};

@@ -1,33 +1,30 @@
 //! The thread-local flag of the simulator, which has no other threads, real sockets or real clock.
 //!
-//! Without the feature `simulation` the flag is constantly false, and simulator code is not compiled in.
+//! Without debug assertions the flag is constantly false, so a release never takes a simulated path.
 
 use tokio::task::JoinHandle;
 
-#[cfg(feature = "simulation")]
 thread_local! {
     static SIMULATED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
 /// Whether this thread is a simulator.
-#[cfg(not(feature = "simulation"))]
 #[must_use]
-#[inline(always)]
-pub const fn simulated() -> bool {
-    false
-}
-
-/// Whether this thread is a simulator.
-#[cfg(feature = "simulation")]
-#[must_use]
+#[inline]
 pub fn simulated() -> bool {
-    SIMULATED.get()
+    cfg!(debug_assertions) && SIMULATED.get()
 }
 
 /// Makes this thread a simulator for the rest of its life.
-#[cfg(feature = "simulation")]
+///
+/// # Panics
+/// In a build without debug assertions.
 pub fn simulate() {
     SIMULATED.set(true);
+    assert!(
+        simulated(),
+        "the simulator needs debug assertions: build it with --profile night instead of --release"
+    );
 }
 
 /// Runs blocking work on another thread; in the simulator immediately.
@@ -42,7 +39,6 @@ pub fn spawn_blocking<T: Send + 'static>(
 
 /// Takes a box, so that tokio's code is compiled once for each type of result instead of once for each closure.
 fn spawn_boxed_work<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
-    #[cfg(feature = "simulation")]
     if simulated() {
         return crate::spawn(async move { work() });
     }
@@ -58,11 +54,8 @@ mod tests {
         let own = std::thread::current().id();
         let other = spawn_blocking(|| std::thread::current().id()).await;
         assert_ne!(other.expect("no panic"), own);
-        #[cfg(feature = "simulation")]
-        {
-            simulate();
-            let same = spawn_blocking(|| std::thread::current().id()).await;
-            assert_eq!(same.expect("no panic"), own);
-        }
+        simulate();
+        let same = spawn_blocking(|| std::thread::current().id()).await;
+        assert_eq!(same.expect("no panic"), own);
     }
 }

@@ -1,6 +1,6 @@
 //! A wall clock with an adjustable offset, for the clock jumps of `regency chaos`.
 //!
-//! Only in builds with debug assertions, so never in a release, and only for masters with failpoints. Most
+//! Only in builds with debug assertions, so never in a release, and only for masters. Most
 //! code that reads the time is in libraries, so this program replaces `clock_gettime`, as the simulator does:
 //! it calls the system and adds an offset from a file to the wall clock. Monotonic clocks are unchanged.
 

@@ -8,7 +8,7 @@ use regency_workload::framework::is_builtin_id;
 use tokio::time::Instant;
 
 use super::SessionDriver;
-use crate::failpoint::failpoint;
+use crate::failpoint;
 use crate::leader::Leader;
 use crate::rpc::agent_sender::{FREE_SLOTS_FOR_MESSAGE, SessionEnded};
 use crate::rpc::outgoing;
@@ -22,7 +22,7 @@ impl SessionDriver<'_> {
                 return self.flush().await;
             }
             OutboundMessage::ReportsCommitted(report_seq) => {
-                failpoint!(before("reports-committed"));
+                failpoint::before("reports-committed");
                 self.send_queue
                     .held
                     .hold_confirmation(report_seq, Instant::now());
@@ -106,7 +106,7 @@ impl SessionDriver<'_> {
                 .send_queue
                 .pop(|it| outgoing::command(with_secrets(leader, it)));
             let Some(message) = next else { break };
-            failpoint!(before_commands(&message));
+            failpoint::before_commands(&message);
             self.sender.send(message).await?;
         }
         if self.send_queue.is_overfull() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
-use regency_runtime::net::{TcpStream, enable_dead_peer_detection, from_tokio};
+use regency_runtime::net::{TcpStream, enable_dead_peer_detection};
 use regency_runtime::sockets::{SocketPermit, SocketShare};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tower::Service;
@@ -68,7 +68,7 @@ async fn dial(
     let host = uri.host().unwrap_or_default();
     let address = format!("{host}:{}", uri.port_u16().unwrap_or(DEFAULT_PORT));
     let stream = regency_runtime::dial::connect(&address, CONNECT_TIMEOUT).await;
-    let stream = stream.map(from_tokio).map_err(io::Error::other)?;
+    let stream = stream.map(TcpStream::from).map_err(io::Error::other)?;
     if let Some(time) = unacknowledged_max {
         enable_dead_peer_detection(&stream, time)?;
     }

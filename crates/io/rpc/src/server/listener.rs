@@ -42,7 +42,6 @@ pub struct Listener {
 #[derive(Debug)]
 enum ListenSocket {
     Port(std::net::TcpListener),
-    #[cfg(feature = "simulation")]
     Simulated(SocketAddr),
 }
 
@@ -52,7 +51,6 @@ impl Listener {
     /// # Errors
     /// When the address is taken or not of this machine.
     pub fn bind(address: SocketAddr) -> Result<Self, BindError> {
-        #[cfg(feature = "simulation")]
         if regency_runtime::simulated() {
             return Ok(Self::simulated(address));
         }
@@ -68,7 +66,6 @@ impl Listener {
     }
 
     /// A port of a simulated host, which is opened when it is served.
-    #[cfg(feature = "simulation")]
     #[must_use]
     pub fn simulated(address: SocketAddr) -> Self {
         Self::new(ListenSocket::Simulated(address))
@@ -143,7 +140,6 @@ impl Listener {
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.socket {
             ListenSocket::Port(listener) => listener.local_addr(),
-            #[cfg(feature = "simulation")]
             ListenSocket::Simulated(address) => Ok(*address),
         }
     }
@@ -158,7 +154,6 @@ impl Listener {
     pub async fn into_net(self) -> io::Result<regency_runtime::net::TcpListener> {
         match self.socket {
             ListenSocket::Port(listener) => regency_runtime::net::TcpListener::from_std(listener),
-            #[cfg(feature = "simulation")]
             ListenSocket::Simulated(address) => {
                 regency_runtime::net::TcpListener::bind(address).await
             }
@@ -175,7 +170,6 @@ impl Listener {
     pub fn into_tokio(self) -> io::Result<tokio::net::TcpListener> {
         match self.socket {
             ListenSocket::Port(listener) => tokio::net::TcpListener::from_std(listener),
-            #[cfg(feature = "simulation")]
             ListenSocket::Simulated(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }

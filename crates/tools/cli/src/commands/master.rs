@@ -27,7 +27,7 @@ pub(crate) fn run(
     flags.parent.exit_with_parent(no_cleanup)?;
     // In a build with failpoints, tests inject faults and shift the clock through files in the data directory.
     #[cfg(debug_assertions)]
-    if regency_master::failpoint::BUILT {
+    {
         regency_master::failpoint::enable(&flags.master.data_dir);
         crate::clock::follow_file(&flags.master.data_dir)?;
     }

@@ -439,9 +439,9 @@ impl Driver for LocalDriver {
             {
                 Some("the scenario has no agents".to_owned())
             }
-            _ if nemesis.needs_test_build() && !failpoint::BUILT => {
-                Some("needs a test build with the feature 'regency-master/failpoints'".to_owned())
-            }
+            _ if nemesis.needs_test_build() && !failpoint::BUILT => Some(
+                "needs a build with debug assertions, such as that of 'cargo build'".to_owned(),
+            ),
             Nemesis::Upgrade if self.programs.old.is_none() => {
                 Some("needs --old-program".to_owned())
             }
