@@ -57,6 +57,12 @@ async fn answer(
                 .expect("the test waits");
             full(Bytes::new())
         }
+        "/upload" => {
+            let (sender, _held) = mpsc::unbounded_channel();
+            events.send(sender).expect("the test waits");
+            let is_whole = request.into_body().collect().await.is_ok();
+            full(is_whole.to_string().into())
+        }
         "/large" => full(vec![b'x'; LARGE].into()),
         "/events" => {
             let (sender, records) = mpsc::unbounded_channel();
@@ -327,6 +333,29 @@ async fn handlers_and_streams_end_with_their_client() {
         let mut stream = connect(address, request).await;
         stream.shutdown().await.expect("closed");
         assert!(read_until_closed(stream).await.starts_with(b"HTTP/1."));
+    }
+}
+
+#[tokio::test]
+async fn an_upload_ends_with_its_client_at_any_point_of_the_body() {
+    let (address, mut opened) = server(LIMITS).await;
+    for rest in [
+        "Content-Length: 9\r\n\r\n",
+        "Content-Length: 9\r\n\r\npart",
+        "Transfer-Encoding: chunked\r\n\r\n9\r\npart",
+        "Transfer-Encoding: chunked\r\n\r\n4\r\npart\r\n",
+    ] {
+        for resets in [false, true] {
+            let request = format!("PUT /upload HTTP/1.1\r\nHost: h\r\n{rest}");
+            let stream = connect(address, request).await;
+            let handler = opened.recv().await.expect("a handler");
+            if resets {
+                stream.set_zero_linger().expect("a socket");
+            }
+            drop(stream);
+            let dropped = tokio::time::timeout(PATIENCE, handler.closed()).await;
+            assert!(dropped.is_ok(), "{rest:?}, reset: {resets}");
+        }
     }
 }
 

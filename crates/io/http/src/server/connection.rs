@@ -17,7 +17,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, interval_at, timeout};
 use tower::{Service, ServiceExt as _};
 
-use super::progress::{InFlightGuard, RequestPhase, TimeoutKind, TrackedBody};
+use super::progress::{ClientPresence, InFlightGuard, RequestPhase, TimeoutKind, TrackedBody};
 use super::request::{self, RequestBody};
 use super::response_budget::{BudgetExemption, ResponseAccount};
 use super::stream::TrackedStream;
@@ -95,12 +95,9 @@ pub(super) async fn serve_connection<S, B>(
             let mut call = pin!(call);
             // The stream ends a pause during a read. hyper polls the handler after each read, so it needs no waker
             // (`poll_loop` in `src/proto/h1/dispatch.rs`).
-            let response = poll_fn(|cx| {
-                if progress.is_handler_paused() {
-                    Poll::Pending
-                } else {
-                    call.as_mut().poll(cx)
-                }
+            let response = poll_fn(|cx| match progress.client() {
+                ClientPresence::Assumed => call.as_mut().poll(cx),
+                ClientPresence::InDoubt | ClientPresence::Gone => Poll::Pending,
             })
             .await?;
             Ok::<_, S::Error>(track_response(response, account, in_progress))
@@ -113,8 +110,13 @@ pub(super) async fn serve_connection<S, B>(
     let check_interval = timeouts.check_interval();
     let mut ticks = interval_at(Instant::now() + check_interval, check_interval);
     let close_mode = loop {
+        // In the middle of a body hyper passes a failed read on to the handler, and waits for its response.
+        let end = poll_fn(|cx| match poll_twice(connection.as_mut(), cx) {
+            Poll::Pending if progress.client() == ClientPresence::Gone => Poll::Ready(Ok(())),
+            polled => polled,
+        });
         let timeouts_in_force = tokio::select! {
-            result = poll_fn(|cx| poll_twice(connection.as_mut(), cx)) => {
+            result = end => {
                 count_oversized_headers(&result);
                 return;
             }

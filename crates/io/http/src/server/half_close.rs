@@ -12,7 +12,7 @@
 //!
 //! A *probe* sends the bytes with which every response begins. The host of a client that has left answers the first with
 //! a reset, which fails the next. A write's handler pauses until the probe has passed: a master that was frozen must not
-//! carry out what its clients have given up.
+//! carry out what its clients have given up. A failed probe ends the connection, and its request with it.
 
 use std::io;
 use std::pin::Pin;
@@ -23,7 +23,7 @@ use regency_tls::Stream;
 use tokio::io::AsyncWrite as _;
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::progress::{ConnectionProgress, RequestPhase};
+use super::progress::{ClientPresence, ConnectionProgress, RequestPhase};
 
 /// The beginning of every response, of which a probe sends one byte in each step.
 const PROBE: &[u8] = b"HTTP/1.";
@@ -80,7 +80,11 @@ impl HalfClose {
                 }
                 RequestPhase::Handler { is_read: true } => has_paused,
                 RequestPhase::Handler { is_read: false } => {
-                    progress.set_handler_paused(!self.unsent.is_empty());
+                    progress.set_client(if self.unsent.is_empty() {
+                        ClientPresence::Assumed
+                    } else {
+                        ClientPresence::InDoubt
+                    });
                     true
                 }
             };

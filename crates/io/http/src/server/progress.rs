@@ -46,6 +46,17 @@ pub(super) enum RequestPhase {
     StreamedResponse,
 }
 
+/// What is known of whether the client is still there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClientPresence {
+    /// Nothing speaks against it. Only then does a handler run.
+    Assumed,
+    /// A probe is under way.
+    InDoubt,
+    /// A probe has failed.
+    Gone,
+}
+
 /// The progress of one connection, shared by its stream, requests and response bodies.
 #[derive(Debug)]
 pub(super) struct ConnectionProgress(Mutex<ProgressState>);
@@ -67,8 +78,7 @@ struct ProgressState {
     phase: RequestPhase,
     /// Whether the handler waits for more of the request's body.
     awaits_body: bool,
-    /// Whether the handler must wait until its client is known to be there.
-    is_handler_paused: bool,
+    client: ClientPresence,
     /// Whether the newest response had a `DrainExemption`.
     is_exempt_from_drain: bool,
 }
@@ -93,7 +103,7 @@ impl ConnectionProgress {
             is_http2: false,
             phase: RequestPhase::Idle,
             awaits_body: false,
-            is_handler_paused: false,
+            client: ClientPresence::Assumed,
             is_exempt_from_drain: false,
         }))
     }
@@ -136,12 +146,12 @@ impl ConnectionProgress {
         self.lock().awaits_body
     }
 
-    pub(super) fn set_handler_paused(&self, is_paused: bool) {
-        self.lock().is_handler_paused = is_paused;
+    pub(super) fn set_client(&self, client: ClientPresence) {
+        self.lock().client = client;
     }
 
-    pub(super) fn is_handler_paused(&self) -> bool {
-        self.lock().is_handler_paused
+    pub(super) fn client(&self) -> ClientPresence {
+        self.lock().client
     }
 
     pub(super) fn is_exempt_from_drain(&self) -> bool {

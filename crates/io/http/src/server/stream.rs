@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::half_close::HalfClose;
-use super::progress::ConnectionProgress;
+use super::progress::{ClientPresence, ConnectionProgress};
 
 /// Maximum silence of the client before the connection is fully closed.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -85,9 +85,16 @@ impl AsyncRead for TrackedStream {
                 return Poll::Ready(Ok(()));
             }
         }
-        this.half_close
-            .get_or_insert_with(|| HalfClose::new(this.last_input))
-            .poll_end(&mut this.stream, &this.progress, cx)
+        let half_close = this
+            .half_close
+            .get_or_insert_with(|| HalfClose::new(this.last_input));
+        let end = ready!(half_close.poll_end(&mut this.stream, &this.progress, cx));
+        // hyper reads no more after this, so nothing else would end a pause.
+        this.progress.set_client(match end {
+            Ok(()) => ClientPresence::Assumed,
+            Err(_) => ClientPresence::Gone,
+        });
+        Poll::Ready(end)
     }
 }
 
