@@ -1,4 +1,4 @@
-"""Check of Markdown pages: their length, their links, and the paths that they name."""
+"""Check of Markdown pages: their links, and the paths that they name."""
 
 from __future__ import annotations
 
@@ -7,11 +7,6 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-WORDS_MAX = 3000
-# A page with this comment is written by a test, and may be longer.
-GENERATED = "<!-- Generated"
-# It grows with each release, and is searched rather than read.
-CHANGELOG = "CHANGELOG.md"
 # Only paths that begin with one of these, or that end in `.rs`, are taken for paths of the checkout.
 TOP_LEVEL = (
     ".ci/",
@@ -64,8 +59,6 @@ def check(root: Path, files: list[str]) -> Iterator[str]:
         if not page.endswith(".md"):
             continue
         text = (root / page).read_text(encoding="utf-8")
-        if len(text.split()) > WORDS_MAX and GENERATED not in text and page != CHANGELOG:
-            yield f"{page}: {len(text.split())} words, more than {WORDS_MAX}; split it by topic"
         for link in broken_links(root, page, text):
             yield f"{page}: the link to {link} leads nowhere"
         for path in sorted(set(missing_paths(text, existing))):

@@ -1,5 +1,4 @@
-"""The checks of `.ci/run`.
+"""The checks of `.ci/run`, and in `soak` those of `.ci/soak`.
 
-`steps` lists them, `scheduler` decides which run together, `execution` runs one, `retry` says when one is repeated,
-and `summary` gives the verdict.
+`steps` lists them, `scheduler` runs them in their order, `execution` runs one, and `summary` gives the verdict.
 """

@@ -1,4 +1,4 @@
-"""Execution of a step: its processes, its log and its retry."""
+"""Execution of a step: its processes and its logs."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ import contextlib
 import math
 import os
 import re
+import shutil
 import signal
 import subprocess
+import tempfile
 import threading
 import time
-import traceback
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from gate import retry
-from gate.model import Kind, ProgramTimes, Result, Status, Step
+from gate.model import ProgramTimes, Result, Status, Step
 
 # A step that takes this much longer than its budget hangs, and is stopped.
 HANG_FACTOR = 3
@@ -33,123 +33,116 @@ FAILURE = re.compile(r"panicked at .*\n.*|^.*(?:AssertionError|VIOLATED).*", re.
 EXCEPTION = re.compile(r"^Traceback \(most recent call last\):\n(?: .*\n)+(.+)", re.MULTILINE)
 FAILURES_MAX = 5
 FAILURE_CHARS_MAX = 400
-NICE = {Kind.BUILD: 8, Kind.DOWNLOAD: 8, Kind.COMPUTE: 19}
-# Each step is a session. With autogroups the kernel shares processors between sessions first, by the nice value in
-# /proc/self/autogroup, and a process's own counts only within its session: sched(7).
-RENICE = "[ ! -w /proc/self/autogroup ] || echo {0} >/proc/self/autogroup || true; renice -n {0} $$ >/dev/null\n"
-# Only root may raise a session.
-RAISE_SESSION = "{{ echo {0} >/proc/self/autogroup; }} 2>/dev/null || true\n"
-# The ratio between the shares of two neighbouring nice values: sched(7).
-SHARE_PER_NICE = 1.25
+# Of the files that masters and agents of tests write their logs to.
+LOG_SUFFIXES = (".log", ".stderr")
 
 
 @dataclass(frozen=True)
 class Attempt:
     """One run of a command."""
 
-    passed: bool
-    stopped: bool
+    status: Status
     cpu_s: float
     output: str
 
 
-def _priority_command(step: Step) -> str:
-    """Sets a step's share of the processors. One with deadlines gets a share for each cluster that it holds."""
-    if step.kind in NICE:
-        # A gate that was itself started at a low priority keeps it; only root could raise it.
-        return RENICE.format(max(NICE[step.kind], os.nice(0)))
-    n_clusters = step.resources.get("clusters", 1)
-    return RAISE_SESSION.format(-round(math.log(n_clusters, SHARE_PER_NICE))) if n_clusters > 1 else ""
-
-
 class Executor:
-    """Runs steps, from any thread."""
+    """Runs steps, from any thread. After `time_max_s` it stops them, as an interruption does."""
 
-    def __init__(self, logs: Path, environment: Mapping[str, str]) -> None:
+    def __init__(self, logs: Path, environment: Mapping[str, str], time_max_s: float = math.inf) -> None:
         self._logs = logs
         self._environment = environment
+        self._time_max_s = time_max_s
         self._started = time.monotonic()
         self._interrupted = threading.Event()
 
     def elapsed_s(self) -> float:
         return time.monotonic() - self._started
 
+    def left_s(self) -> float:
+        return 0 if self.is_interrupted() else max(0, self._time_max_s - self.elapsed_s())
+
     def log(self, step: Step) -> Path:
-        """The output of all attempts of a step."""
         return self._logs / f"{step.name}.log"
 
     def interrupt(self) -> None:
-        """Stops the steps that run, and fails those that start later."""
+        """Stops the steps that run, and starts no others."""
         self._interrupted.set()
 
-    def run(self, step: Step) -> Result:
-        """Runs a step. If its outcome cannot be read, it has failed, and its log says why."""
-        started_s = self.elapsed_s()
-        self.log(step).write_bytes(b"")
-        try:
-            return self._run(step, started_s)
-        except OSError:
-            with self.log(step).open("a") as log:
-                traceback.print_exc(file=log)
-            return Result(step, Status.FAILED, started_s, self.elapsed_s() - started_s)
+    def is_interrupted(self) -> bool:
+        return self._interrupted.is_set()
 
-    def _run(self, step: Step, started_s: float) -> Result:
-        attempts = [self._attempt(step)]
-        retry_reason = None if attempts[0].passed or attempts[0].stopped else retry.reason(step, attempts[0].output)
-        if retry_reason:
-            attempts.append(self._attempt(step))
-        not_checked = [line for attempt in attempts for line in NOT_CHECKED.findall(attempt.output)]
+    def run(self, step: Step) -> Result:
+        started_s = self.elapsed_s()
+        if step.missing:
+            reason = f"NOT CHECKED: needs {', '.join(step.missing)}"
+            return Result(step, Status.NOT_CHECKED, started_s, not_checked=(reason,))
+        if not self.left_s():
+            return Result(step, Status.UNFINISHED, started_s)
+        kept = self._logs / step.name
+        if kept.exists():
+            shutil.rmtree(kept)
+        self.log(step).parent.mkdir(parents=True, exist_ok=True)
+        self.log(step).write_bytes(b"")
+        attempt = self._attempt(step)
+        if attempt.status is Status.FAILED and step.is_download:
+            attempt = self._attempt(step)
+        failures: tuple[str, ...] = ()
+        if attempt.status is Status.FAILED:
+            failures = _failures(attempt.output)
+            if _copy_logs(attempt.output, kept):
+                failures += (f"the logs of its clusters are in {kept}",)
         return Result(
             step,
-            Status.PASSED if attempts[-1].passed else Status.FAILED,
+            attempt.status,
             started_s=started_s,
             wall_s=self.elapsed_s() - started_s,
-            cpu_s=sum(attempt.cpu_s for attempt in attempts),
+            cpu_s=attempt.cpu_s,
             programs=tuple(
                 ProgramTimes(name, float(user) + float(system), float(wall))
-                for name, user, system, wall in TIMES.findall(attempts[-1].output)
+                for name, user, system, wall in TIMES.findall(attempt.output)
             ),
-            not_checked=tuple(dict.fromkeys(not_checked)),
-            retried=(retry_reason,) if retry_reason else (),
-            failures=() if attempts[-1].passed else _failures(attempts[-1].output),
+            not_checked=tuple(dict.fromkeys(NOT_CHECKED.findall(attempt.output))),
+            failures=failures,
         )
 
     def _attempt(self, step: Step) -> Attempt:
-        command = step.command
-        script = _priority_command(step) + command
         limit_s = HANG_FACTOR * step.budget_s + HANG_MARGIN_S
         with self.log(step).open("a+b", buffering=0) as log:
-            log.write(f"$ {command}\n".encode())
+            log.write(f"$ {step.command}\n".encode())
             offset = log.tell()
             process = subprocess.Popen(
-                ["bash", "-euo", "pipefail", "-c", script],
+                ["bash", "-euo", "pipefail", "-c", step.command],
                 env=self._environment,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
             )
-            cpu_s, stopped = self._wait(process, time.monotonic() + limit_s)
-            # What it left running would keep resources that the next step gets.
+            cpu_s, stopped_as = self._wait(process, time.monotonic() + limit_s)
+            # What it left running would disturb the next step.
             _signal_group(process, signal.SIGKILL)
-            if stopped:
-                cause = "interrupted" if self._interrupted.is_set() else f"stopped after {limit_s} s"
-                log.write(f"\nerror: {cause}\n".encode())
+            if stopped_as is Status.FAILED:
+                log.write(f"\nerror: stopped after {limit_s} s\n".encode())
             log.seek(offset)
             output = log.read().decode(errors="replace")
-        return Attempt(process.returncode == 0 and not stopped, stopped, cpu_s, output)
+        return Attempt(stopped_as or (Status.FAILED if process.returncode else Status.PASSED), cpu_s, output)
 
-    def _wait(self, process: subprocess.Popen[bytes], deadline: float) -> tuple[float, bool]:
-        """Waits for the end of a process. Returns its processor time, and whether it had to be stopped."""
-        stopped = False
+    def _wait(self, process: subprocess.Popen[bytes], deadline: float) -> tuple[float, Status | None]:
+        """Waits for the end of a process. Returns its processor time, and its status if it had to be stopped."""
+        stopped_as = None
         while True:
             pid, status, usage = os.wait4(process.pid, os.WNOHANG)
             if pid:
                 process.returncode = os.waitstatus_to_exitcode(status)
-                return usage.ru_utime + usage.ru_stime, stopped
-            if time.monotonic() > deadline or (self._interrupted.is_set() and not stopped):
-                _signal_group(process, signal.SIGKILL if stopped else signal.SIGINT)
-                stopped, deadline = True, time.monotonic() + STOP_GRACE_S
+                return usage.ru_utime + usage.ru_stime, stopped_as
+            is_late = time.monotonic() > deadline
+            if stopped_as and is_late:
+                _signal_group(process, signal.SIGKILL)
+            elif not stopped_as and (is_late or not self.left_s()):
+                _signal_group(process, signal.SIGINT)
+                stopped_as = Status.FAILED if is_late else Status.UNFINISHED
+                deadline = time.monotonic() + STOP_GRACE_S
             time.sleep(0.1)
 
 
@@ -165,3 +158,20 @@ def _failures(output: str) -> tuple[str, ...]:
     found = FAILURE.findall(output) + EXCEPTION.findall(output) or last_lines
     messages = dict.fromkeys(" ".join(text.split())[:FAILURE_CHARS_MAX] for text in found)
     return tuple(messages)[:FAILURES_MAX]
+
+
+def _copy_logs(output: str, destination: Path) -> bool:
+    """Copies the logs from the temporary directories that failed tests name. Returns whether there are any."""
+    temporary = Path(tempfile.gettempdir())
+    names = set(re.findall(rf"(?<![\w/]){re.escape(str(temporary))}/(\.?\w[\w-]*)", output))
+    # The checkout may be in such a directory too.
+    for top in (temporary / name for name in names if not destination.is_relative_to(temporary / name)):
+        for folder, subfolders, files in os.walk(top):
+            # A test may have left a disk that hangs.
+            subfolders[:] = [name for name in subfolders if not os.path.ismount(Path(folder, name))]
+            for log in (Path(folder, name) for name in files if name.endswith(LOG_SUFFIXES)):
+                if log.is_file():
+                    copy = destination / log.relative_to(temporary)
+                    copy.parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copyfile(log, copy)
+    return destination.exists()

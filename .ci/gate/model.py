@@ -2,22 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import Enum
-
-
-class Kind(Enum):
-    """Decides a step's priority on the processors, and whether it may be repeated."""
-
-    DOWNLOAD = "download"
-    """Installs tools or clients, and checks nothing."""
-    BUILD = "build"
-    """Has no deadlines, but other steps wait for it."""
-    COMPUTE = "compute"
-    """Has no deadlines of its own, and gets only the processor time that the others leave."""
-    REALTIME = "realtime"
-    """Runs processes with timeouts."""
 
 
 @dataclass(frozen=True)
@@ -27,15 +14,20 @@ class Step:
     name: str
     description: str
     command: str
-    kind: Kind
     budget_s: int
-    """Wall time on two processors, beside the other steps. More is reported."""
+    """Wall time on two processors. More is reported."""
     after: tuple[str, ...] = ()
-    """Steps that must have passed."""
-    resources: Mapping[str, int] = field(default_factory=dict)
-    """Held while it runs; see `scheduler.run_all`."""
+    """Steps that must have passed. They are in an earlier stage, or earlier in its lane."""
     missing: tuple[str, ...] = ()
     """Prerequisites that this machine lacks."""
+    is_download: bool = False
+    """It installs tools and checks nothing, so it gets a second attempt."""
+
+
+Lane = Sequence[Step]
+"""Steps that run one after the other."""
+Stage = Sequence[Lane]
+"""Lanes that run at the same time. The next stage begins when all have ended."""
 
 
 class Status(Enum):
@@ -44,6 +36,8 @@ class Status(Enum):
     NOT_CHECKED = "NOT CHECKED"
     SKIPPED = "skipped"
     """A step that it depends on did not pass."""
+    UNFINISHED = "unfinished"
+    """The run was interrupted, or its time was over."""
 
 
 @dataclass(frozen=True)
@@ -68,6 +62,5 @@ class Result:
     """Of the processes that the step waited for."""
     programs: tuple[ProgramTimes, ...] = ()
     not_checked: tuple[str, ...] = ()
-    retried: tuple[str, ...] = ()
     failures: tuple[str, ...] = ()
     """The first messages of failed checks."""

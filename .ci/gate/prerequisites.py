@@ -26,6 +26,10 @@ def control_groups() -> tuple[str, ...]:
     return () if os.access(hierarchy / "cgroup.procs", os.W_OK) else ("writable control groups",)
 
 
+def disk_models() -> tuple[str, ...]:
+    return root() + devices("/dev/fuse", "/dev/loop-control") + programs("mkfs.ext4")
+
+
 def python_for_pymesos() -> tuple[str, ...]:
     finder = Path(__file__).parents[2] / "chaos-tests/clients/pymesos/python"
     found = subprocess.run([finder], capture_output=True, check=False).returncode == 0

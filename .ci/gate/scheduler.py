@@ -1,70 +1,48 @@
-"""Order and concurrency of steps."""
+"""Order of steps. It is fixed, so what runs beside a step does not depend on the speed of the machine."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
-from gate.model import Result, Status, Step
+from gate.model import Lane, Result, Stage, Status, Step
 
 
-def select(steps: Sequence[Step], names: Sequence[str]) -> list[Step]:
+def flatten(stages: Sequence[Stage]) -> list[Step]:
+    return [step for stage in stages for lane in stage for step in lane]
+
+
+def select(stages: Sequence[Stage], names: Sequence[str]) -> list[Stage]:
     """The named steps and those that they depend on; all steps without names."""
-    by_name = {step.name: step for step in steps}
+    by_name = {step.name: step for step in flatten(stages)}
     selected: set[str] = set()
     pending = list(names or by_name)
     while pending:
         name = pending.pop()
         selected.add(name)
         pending.extend(by_name[name].after)
-    return [step for step in steps if step.name in selected]
+    return [[[step for step in lane if step.name in selected] for lane in stage] for stage in stages]
 
 
-def run_all(steps: Sequence[Step], capacity: Mapping[str, int], run: Callable[[Step], Result]) -> Iterator[Result]:
-    """Yields a result for each step, as it ends.
+def run_all(stages: Sequence[Stage], run: Callable[[Step], Result]) -> list[Result]:
+    """A result for each step, in the order in which they ended."""
+    results: dict[str, Result] = {}
 
-    A step starts when its dependencies have passed and its resources are free. Earlier steps of the list go first: one
-    that waits for a resource is not overtaken by later ones that need the same.
-    """
-    pending = list(steps)
-    statuses: dict[str, Status] = {}
-    running: dict[Future[Result], Step] = {}
-    with ThreadPoolExecutor(len(steps)) as pool:
-        while pending or running:
-            ready = [step for step in pending if all(name in statuses for name in step.after)]
-            results = [result for step in ready if (result := _without_running(step, statuses))]
-            if not results:
-                for step in _startable(ready, list(running.values()), capacity):
-                    pending.remove(step)
-                    running[pool.submit(run, step)] = step
-                if not running:
-                    raise ValueError(f"steps that can never start: {', '.join(step.name for step in pending)}")
-                for future in wait(running, return_when=FIRST_COMPLETED).done:
-                    del running[future]
-                    results.append(future.result())
-            for result in results:
-                statuses[result.step.name] = result.status
-                pending = [step for step in pending if step is not result.step]
-                yield result
+    def run_lane(lane: Lane) -> None:
+        for step in lane:
+            results[step.name] = _without_running(step, results) or run(step)
+
+    for stage in stages:
+        with ThreadPoolExecutor(len(stage)) as pool:
+            list(pool.map(run_lane, stage))
+    return list(results.values())
 
 
-def _without_running(step: Step, statuses: Mapping[str, Status]) -> Result | None:
-    """The result of a step that cannot run."""
-    reasons = [f"needs {prerequisite}" for prerequisite in step.missing]
-    reasons += [f"needs the step {name}" for name in step.after if statuses[name] is Status.NOT_CHECKED]
-    if reasons:
-        return Result(step, Status.NOT_CHECKED, not_checked=(f"NOT CHECKED: {', '.join(reasons)}",))
-    if any(statuses[name] is not Status.PASSED for name in step.after):
+def _without_running(step: Step, results: Mapping[str, Result]) -> Result | None:
+    """The result of a step whose dependencies did not pass."""
+    lacking = [name for name in step.after if results[name].status is Status.NOT_CHECKED]
+    if lacking:
+        return Result(step, Status.NOT_CHECKED, not_checked=(f"NOT CHECKED: needs the step {lacking[0]}",))
+    if any(results[name].status is not Status.PASSED for name in step.after):
         return Result(step, Status.SKIPPED)
     return None
-
-
-def _startable(ready: Sequence[Step], running: Sequence[Step], capacity: Mapping[str, int]) -> Iterator[Step]:
-    claimed: Counter[str] = Counter()
-    for step in running:
-        claimed.update(step.resources)
-    for step in ready:
-        claimed.update(step.resources)
-        if all(claimed[resource] <= capacity[resource] for resource in step.resources):
-            yield step

@@ -20,9 +20,9 @@ defaults:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 200
+    timeout-minutes: 110
     # The scripts fetch packages of Debian 12, and need root with control groups, FUSE, loop devices and namespaces.
-    # nightly.yml has the same container.
+    # soak.yml has the same container.
     container:
       image: rust:1-bookworm
       # --init collects the processes whose parents the tests kill.
@@ -39,13 +39,13 @@ jobs:
       - uses: ./.github/actions/prerequisites
       # Ends before the job does, so that the logs are kept.
       - run: .ci/run
-        timeout-minutes: 180
+        timeout-minutes: 90
         env:
           CI: "true"
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:
           name: logs
-          path: target/ci/*.log
+          path: target/ci
           retention-days: 14
           overwrite: true

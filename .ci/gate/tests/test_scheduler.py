@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import threading
 import unittest
+from pathlib import Path
+from unittest import mock
 
 from gate import scheduler, steps
-from gate.model import Kind, Result, Status, Step
+from gate.model import Result, Status, Step
 
 
-def step(name: str, *after: str, slots: int = 0) -> Step:
-    return Step(name, "", "", Kind.COMPUTE, 1, after, {"slots": slots} if slots else {})
+def step(name: str, *after: str) -> Step:
+    return Step(name, "", "", 1, after)
 
 
 def passed(step: Step) -> Result:
@@ -22,34 +25,41 @@ class SchedulerTest(unittest.TestCase):
         def run(step: Step) -> Result:
             return Result(step, Status.FAILED if step.name == "a" else Status.PASSED)
 
-        results = scheduler.run_all([step("c", "b"), step("b", "a"), step("a"), step("d")], {}, run)
+        results = scheduler.run_all([[[step("a"), step("b", "a"), step("d")]], [[step("c", "b")]]], run)
         self.assertEqual(
             {result.step.name: result.status for result in results},
             {"a": Status.FAILED, "b": Status.SKIPPED, "c": Status.SKIPPED, "d": Status.PASSED},
         )
 
-    def test_steps_that_fit_run_together(self) -> None:
+    def test_lanes_run_together_and_a_stage_waits_for_all_of_the_last(self) -> None:
         both = threading.Barrier(2, timeout=60)
 
         def run(step: Step) -> Result:
-            both.wait()
+            if step.name in ("a", "b"):
+                both.wait()
             return passed(step)
 
-        self.assertEqual(len(list(scheduler.run_all([step("a", slots=1), step("b", slots=1)], {"slots": 2}, run))), 2)
-
-    def test_a_large_step_runs_alone_and_is_not_overtaken(self) -> None:
-        results = scheduler.run_all([step("a", slots=1), step("b", slots=2), step("c", slots=1)], {"slots": 2}, passed)
-        self.assertEqual([result.step.name for result in results], ["a", "b", "c"])
-
-    def test_a_step_that_can_never_start_is_an_error(self) -> None:
-        with self.assertRaisesRegex(ValueError, "never start: a"):
-            list(scheduler.run_all([step("a", slots=3)], {"slots": 2}, passed))
+        long_lane = [step("b"), *(step(f"b{n}") for n in range(1000))]
+        results = scheduler.run_all([[[step("a")], long_lane], [[step("last")]]], run)
+        self.assertEqual((len(results), results[-1].step.name), (1003, "last"))
 
     def test_a_selection_includes_dependencies(self) -> None:
-        selected = scheduler.select([step("a"), step("b", "a"), step("c", "b"), step("d")], ["c"])
-        self.assertEqual([step.name for step in selected], ["a", "b", "c"])
+        selected = scheduler.select([[[step("a"), step("b", "a")], [step("d")]], [[step("c", "b")]]], ["c"])
+        self.assertEqual([step.name for step in scheduler.flatten(selected)], ["a", "b", "c"])
 
-    def test_every_step_of_the_gate_gets_a_result(self) -> None:
-        all_steps = steps.all_steps()
-        names = [result.step.name for result in scheduler.run_all(all_steps, steps.CAPACITY, passed)]
-        self.assertCountEqual(names, {step.name for step in all_steps})
+
+class StepsTest(unittest.TestCase):
+    def test_each_step_depends_only_on_earlier_stages_and_its_own_lane(self) -> None:
+        ended: set[str] = set()
+        for stage in steps.stages():
+            for lane in stage:
+                for n, it in enumerate(lane):
+                    self.assertLessEqual(set(it.after), ended | {earlier.name for earlier in lane[:n]}, it.name)
+            ended |= {it.name for lane in stage for it in lane}
+        self.assertEqual(len(ended), len(scheduler.flatten(steps.stages())))
+
+    def test_the_caller_changes_no_seed_and_no_length_of_a_test(self) -> None:
+        plain = steps.environment(Path("/checkout"))
+        settings = ("REGENCY_SEED", "REGENCY_RESTARTS", "PROPTEST_RNG_SEED", "PROPTEST_CASES", "RUST_TEST_THREADS")
+        with mock.patch.dict(os.environ, dict.fromkeys(settings, "7")):
+            self.assertEqual(steps.environment(Path("/checkout")), plain)

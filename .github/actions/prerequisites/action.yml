@@ -18,7 +18,7 @@ runs:
       shell: bash
       run: git config --system --add safe.directory '*'
 
-    # .ci/run would install Chromium and nftables, but some parts of .ci/nightly expect them.
+    # .ci/run would install nftables and jq, but some checks of .ci/soak expect them.
     - name: Debian's packages
       shell: bash
       env:

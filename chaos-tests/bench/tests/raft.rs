@@ -41,7 +41,7 @@ fn run_bench(args: &[&str]) -> Value {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn both_engines_are_loaded_in_one_run() {
     let report = run_bench(&[
         "load",
@@ -65,7 +65,7 @@ fn both_engines_are_loaded_in_one_run() {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn a_leader_is_killed_and_frozen_and_hands_over() {
     let report = run_bench(&["failover", "--systems=segment", "--trials=1", "--tls"]);
     let figures = report["figures"].as_array().expect("figures");
@@ -81,7 +81,7 @@ fn a_leader_is_killed_and_frozen_and_hands_over() {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn elections_are_counted_beside_other_work() {
     let report = run_bench(&["starvation", "--systems=segment", "--for=1s", "--busy=1"]);
     let figure = &report["figures"][0];
@@ -90,7 +90,7 @@ fn elections_are_counted_beside_other_work() {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn a_master_serves_again_after_many_commits() {
     let report = run_bench(&[
         "restart",
@@ -107,7 +107,7 @@ fn a_master_serves_again_after_many_commits() {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn a_master_that_was_down_catches_up() {
     let report = run_bench(&[
         "catch-up",
@@ -126,7 +126,7 @@ fn a_master_that_was_down_catches_up() {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn a_large_state_is_made_and_its_snapshot_measured() {
     let report = run_bench(&[
         "snapshot",
@@ -147,7 +147,7 @@ fn a_large_state_is_made_and_its_snapshot_measured() {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn writes_go_on_while_leaders_are_killed() {
     let report = run_bench(&[
         "availability",
@@ -163,7 +163,7 @@ fn writes_go_on_while_leaders_are_killed() {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn a_race_is_compared_with_the_targets_and_saves_its_results() {
     let out = tempfile::tempdir().expect("temporary directory");
     let file = out.path().join("race.json");
@@ -190,7 +190,7 @@ fn a_race_is_compared_with_the_targets_and_saves_its_results() {
 }
 
 #[test]
-#[ignore = "the part `benchmarks` of .ci/nightly"]
+#[ignore = "a benchmark, in its smallest form"]
 fn an_interrupted_race_cleans_up_and_reports_its_partial_results() {
     let _turn = lock_machine();
     let dir = tempfile::tempdir().expect("temporary directory");

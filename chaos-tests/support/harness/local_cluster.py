@@ -2,10 +2,12 @@
 
 import json
 import os
+import shutil
 import signal
 import ssl
 import subprocess
 import sys
+import tempfile
 from functools import cached_property
 from pathlib import Path
 from typing import Optional
@@ -73,7 +75,11 @@ class LocalCluster:
             self._local.communicate()
 
     def _print_logs(self) -> None:
-        """They are removed with the cluster."""
+        """Also keeps a copy of them, because they are removed with the cluster."""
+        kept = tempfile.mkdtemp(prefix="regency-logs-")
+        for log in Path(self.dir).glob("*.log"):
+            shutil.copy(log, kept)
+        print(f"-- the logs are kept in {kept}", file=sys.stderr)
         for it in self.masters:
             print(f"-- master {it['id']} says {self.status(it)}; its log ends:\n{log_end(it)}", file=sys.stderr)
 

@@ -63,7 +63,7 @@ async fn a_service_rolls_back_while_the_store_of_jobs_is_full() {
 }
 
 #[tokio::test]
-#[ignore = "takes minutes; .ci/nightly runs it"]
+#[ignore = "takes minutes; .ci/soak runs it"]
 async fn a_service_rolls_back_while_ten_thousand_runs_wait() {
     let flags = ["--master-flag=--job-store-bytes-max=33554432"];
     let waiting = roll_back_beside_a_full_store(&flags).await;

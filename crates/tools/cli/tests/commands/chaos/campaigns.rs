@@ -37,19 +37,19 @@ fn passes(scenario: &str, run_for: &str) -> usize {
 }
 
 #[test]
-#[ignore = "a campaign of .ci/run"]
+#[ignore = "a campaign of .ci/soak"]
 fn leaders_crash_between_each_kind_of_commit_and_its_message() {
     assert_eq!(passes("untold", "1m"), 6);
 }
 
 #[test]
-#[ignore = "a campaign of .ci/run"]
+#[ignore = "a campaign of .ci/soak"]
 fn clocks_jump_by_an_hour() {
     assert_eq!(passes("clock-jump", "15s"), 1);
 }
 
 #[test]
-#[ignore = "a campaign of .ci/run"]
+#[ignore = "a campaign of .ci/soak"]
 fn a_mixed_run_kills_real_processes_and_violates_no_invariant() {
     let _turn = lock_cluster();
     let dir = tempfile::tempdir().expect("a directory");
@@ -87,7 +87,7 @@ fn a_mixed_run_kills_real_processes_and_violates_no_invariant() {
 }
 
 #[test]
-#[ignore = "a campaign of .ci/run"]
+#[ignore = "a campaign of .ci/soak"]
 fn deployments_keep_their_rules_while_leaders_die() {
     let _turn = lock_cluster();
     let dir = tempfile::tempdir().expect("a directory");
