@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use regency_state::{Command, FEATURE_LEVEL_COMPRESSED_ENTRIES, Proposal};
+use regency_state::{Command, Proposal};
 use regency_stored::StoredError;
 
 /// Smaller entries cost little beside their round.
@@ -17,11 +17,11 @@ const ZSTD_LEVEL: i32 = 1;
 /// RFC 8878, section 3.1.1.
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
-/// The form in which an encoded proposal goes into the log of a cluster with this feature level.
-pub(crate) fn compress(encoded: Vec<u8>, command: &Command, feature_level: u32) -> Vec<u8> {
+/// The form in which an encoded proposal goes into the log.
+pub(crate) fn compress(encoded: Vec<u8>, command: &Command) -> Vec<u8> {
     let is_worthwhile = matches!(command, Command::Batch(_) | Command::Transaction(_))
         && (BYTES_MIN..=BYTES_MAX).contains(&encoded.len());
-    if !is_worthwhile || feature_level < FEATURE_LEVEL_COMPRESSED_ENTRIES {
+    if !is_worthwhile {
         return encoded;
     }
     match zstd::bulk::compress(&encoded, ZSTD_LEVEL) {
@@ -76,17 +76,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_large_batch_is_compressed_and_only_once_all_masters_can_read_that() {
-        let level = FEATURE_LEVEL_COMPRESSED_ENTRIES;
-        for (n_commands, level, is_compressed) in [
-            (9_000, level, true),
-            (9_000, level - 1, false),
-            (9, level, false),
-        ] {
+    fn only_a_large_batch_is_compressed() {
+        for (n_commands, is_compressed) in [(9_000, true), (9, false)] {
             let proposal = batch(n_commands);
             let encoded = regency_stored::encode_proposal(&proposal);
-            let entry = compress(encoded.clone(), &proposal.command, level);
-            assert_eq!(entry != encoded, is_compressed, "{n_commands} at {level}");
+            let entry = compress(encoded.clone(), &proposal.command);
+            assert_eq!(entry != encoded, is_compressed, "{n_commands}");
             assert_eq!(expanded_len(&entry), encoded.len());
             assert_eq!(decode_entry(&entry), Ok(proposal));
         }
@@ -96,7 +91,7 @@ mod tests {
     fn a_frame_that_is_cut_is_damage() {
         let proposal = batch(9_000);
         let encoded = regency_stored::encode_proposal(&proposal);
-        let entry = compress(encoded, &proposal.command, u32::MAX);
+        let entry = compress(encoded, &proposal.command);
         for len in 0..entry.len() {
             assert!(decode_entry(&entry[..len]).is_err(), "{len}");
         }

@@ -311,27 +311,21 @@ pub(crate) fn vote_request_to_proto(
         envelope: Some(envelope),
         vote: Some(vote_to_proto(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to_proto),
-        leadership_transfer: request.leadership_transfer_from.is_some(),
         leadership_transfer_from: request.leadership_transfer_from.as_ref().map(vote_to_proto),
     }
 }
 
-/// In a leadership transfer, the request names the leader that hands over. Releases up to 0.3 only set a flag. That
-/// leader is then taken from `own_vote`, the vote of the receiver, if the candidate's term directly follows it.
 pub(crate) fn vote_request_from_proto(
     request: &proto::VoteRequest,
-    own_vote: Vote,
 ) -> Result<VoteRequest<TypeConfig>, ConvertError> {
     let mut converted = VoteRequest::<TypeConfig>::new(
         vote_from_proto(required(request.vote.as_ref(), "vote")?),
         request.last_log_id.as_ref().map(log_id_from_proto),
     );
-    let candidate_term = converted.vote.leader_id.term;
-    let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(candidate_term);
-    converted.leadership_transfer_from = match &request.leadership_transfer_from {
-        Some(leader) => Some(vote_from_proto(leader)),
-        None => (request.leadership_transfer && is_next_term).then_some(own_vote),
-    };
+    converted.leadership_transfer_from = request
+        .leadership_transfer_from
+        .as_ref()
+        .map(vote_from_proto);
     Ok(converted)
 }
 
@@ -465,25 +459,14 @@ mod tests {
     }
 
     #[test]
-    fn a_leadership_transfer_is_understood_across_releases() {
-        let leader = Vote::new_committed(4, 1);
-        let older_leader = Vote::new_committed(3, 3);
-        let transfer_from = |message: &proto::VoteRequest, own_vote| {
-            let request = vote_request_from_proto(message, own_vote).expect("valid");
-            request.leadership_transfer_from
-        };
-        let mut request = VoteRequest::<TypeConfig>::new(Vote::new(5, 2), None);
-        let ordinary = vote_request_to_proto(&request, proto::Envelope::default());
-        assert_eq!(transfer_from(&ordinary, leader), None);
-
-        request.leadership_transfer_from = Some(leader);
-        let mut message = vote_request_to_proto(&request, proto::Envelope::default());
-        assert!(message.leadership_transfer, "older releases read the flag");
-        assert_eq!(transfer_from(&message, older_leader), Some(leader));
-
-        message.leadership_transfer_from = None;
-        assert_eq!(transfer_from(&message, leader), Some(leader));
-        assert_eq!(transfer_from(&message, older_leader), None);
+    fn a_vote_request_names_the_leader_that_hands_over() {
+        for leader in [None, Some(Vote::new_committed(4, 1))] {
+            let mut request = VoteRequest::<TypeConfig>::new(Vote::new(5, 2), None);
+            request.leadership_transfer_from = leader;
+            let message = vote_request_to_proto(&request, proto::Envelope::default());
+            let received = vote_request_from_proto(&message).expect("valid");
+            assert_eq!(received.leadership_transfer_from, leader);
+        }
     }
 
     #[test]

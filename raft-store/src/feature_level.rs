@@ -1,7 +1,8 @@
 //! Feature levels: the level that a build supports, checked against the level that the cluster uses.
 
 use regency_rpc::proto::regency::raft::v1 as proto;
-use regency_state::FEATURE_LEVEL_FIRST;
+use regency_state::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FLOOR};
+use regency_types::NodeId;
 
 /// The cluster's feature level is higher than this master supports or is configured to allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -14,6 +15,22 @@ pub struct UnsupportedFeatureLevel {
     pub cluster: u32,
     /// The highest level that this build supports, or its configuration allows.
     pub supported: u32,
+}
+
+/// Another master does not support the floor, the lowest level at which this one leads.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "master {node} runs {} with feature level {} at most, and this release needs level {FEATURE_LEVEL_FLOOR}; either \
+     upgrade all masters and agents one at a time to 0.5.0 first, without --feature-level-max, or stop all masters, \
+     upgrade the agents, and then start the new masters; tasks keep running in both ways",
+    .build_version.version,
+    .build_version.feature_level_max
+)]
+pub struct OutdatedMaster {
+    /// That master.
+    pub node: NodeId,
+    /// What it reports about itself.
+    pub build_version: BuildVersion,
 }
 
 /// The version of Regency that a master runs, and its highest feature level.
@@ -33,6 +50,17 @@ impl BuildVersion {
             // Versions that predate feature levels do not report one.
             feature_level_max: response.feature_level_max.max(FEATURE_LEVEL_FIRST),
         }
+    }
+
+    /// Checks that the master `node`, which runs this version, supports the floor.
+    pub(crate) fn check_floor(self, node: NodeId) -> Result<(), OutdatedMaster> {
+        if self.feature_level_max < FEATURE_LEVEL_FLOOR {
+            return Err(OutdatedMaster {
+                node,
+                build_version: self,
+            });
+        }
+        Ok(())
     }
 }
 

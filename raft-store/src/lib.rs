@@ -59,7 +59,7 @@ pub use consensus::{
 };
 pub use data_dir::identity::IdentityError;
 pub use disk::{DiskSpace, DiskSpaceLevel};
-pub use feature_level::{BuildVersion, UnsupportedFeatureLevel};
+pub use feature_level::{BuildVersion, OutdatedMaster, UnsupportedFeatureLevel};
 pub use health::ServingGate;
 pub use leader::{QuorumDiskFull, Takeover};
 pub use leadership::{Leadership, MasterAddress, Role};

@@ -4,11 +4,12 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::operator::Operator;
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
 use regency_client::{Http, Role};
+use regency_state::FEATURE_LEVEL_FLOOR;
 use regency_testkit::wait::{PATIENCE, eventually, until};
 use serde_json::Value;
 
-/// The flag that makes a master appear to others as an earlier version.
-const OLD: &str = "--feature-level-max=1";
+/// The flag that makes a master appear to others as the previous release.
+const OLD: &str = "--feature-level-max=24";
 /// The feature level of this version.
 const LEVEL: u32 = regency_state::FEATURE_LEVEL;
 const MASTERS: [u64; 3] = [1, 2, 3];
@@ -36,8 +37,7 @@ async fn the_level_rises_when_the_last_master_is_upgraded_and_no_write_is_lost()
     for id in followers.iter().chain([&first.node_id]) {
         for id in MASTERS {
             let status = status(&cluster, id).await;
-            assert_eq!(status["feature_level"], 1, "{status}");
-            assert_eq!(status["state_hash"], Value::Null, "{status}");
+            assert_eq!(status["feature_level"], FEATURE_LEVEL_FLOOR, "{status}");
         }
         upgrade(&mut cluster, *id).await;
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use regency_raft_store::{EngineKind, Limits, LogConfig};
-use regency_state::FEATURE_LEVEL;
+use regency_state::{FEATURE_LEVEL, FEATURE_LEVEL_FLOOR};
 
 use super::duration::duration;
 
@@ -77,7 +77,7 @@ pub struct LimitFlags {
 
     /// Highest feature level that this master supports. For a staged upgrade, set it to the current level on all
     /// masters.
-    #[arg(long, default_value_t = FEATURE_LEVEL, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(FEATURE_LEVEL)))]
+    #[arg(long, default_value_t = FEATURE_LEVEL, value_name = "N", value_parser = clap::value_parser!(u32).range(i64::from(FEATURE_LEVEL_FLOOR)..=i64::from(FEATURE_LEVEL)))]
     pub feature_level_max: u32,
 
     /// Maximum number of applied entries whose effects are queued for the leader; on overflow it resyncs from the full

@@ -3,7 +3,7 @@
 //! The *feature level* is a number in the replicated state that says which commands may be written to the log. It rises
 //! only when all members support the higher level, so that during an upgrade no master meets an unknown command.
 
-use regency_state::{Command, FEATURE_LEVEL_FIRST};
+use regency_state::{Command, FEATURE_LEVEL_FLOOR};
 use regency_types::NodeId;
 
 use super::handle::Consensus;
@@ -42,7 +42,7 @@ impl Consensus {
     /// Checks that every master that applies the log supports this command.
     pub(crate) fn check_feature_level(&self, command: &Command) -> Result<(), ProposeError> {
         let needed = command.feature_level();
-        if needed <= FEATURE_LEVEL_FIRST {
+        if needed <= FEATURE_LEVEL_FLOOR {
             return Ok(());
         }
         let level = self.feature_level();

@@ -138,7 +138,7 @@ impl Consensus {
                 bytes_max,
             });
         }
-        Ok(compression::compress(bytes, &proposal.command, self.feature_level()).into())
+        Ok(compression::compress(bytes, &proposal.command).into())
     }
 
     /// Reserves `bytes` of the limit on proposals in flight. The wait for room has the same time limit as the wait for

@@ -27,7 +27,7 @@ impl Consensus {
         }
     }
 
-    /// A member's report on its links and disk; `None` if it does not respond, or its release makes none.
+    /// A member's report on its links and disk; `None` if it does not respond.
     #[must_use]
     pub fn member_report(&self, node: NodeId) -> Option<MemberReport> {
         if node == self.node() {

@@ -143,8 +143,7 @@ impl Consensus {
         };
         let timeout = self.vote_timing().election_min;
         let response = identify(&inner.peers, self.member(), &address, timeout).await;
-        // Earlier releases do not report `serves`; for them, leading is enough.
-        response.is_ok_and(|response| response.serves.unwrap_or(true))
+        response.is_ok_and(|response| response.serves())
     }
 
     /// Shuts down gracefully: transfers leadership to the most up-to-date follower, stops replication and closes the

@@ -1,11 +1,11 @@
 //! Proposal of `BeginTerm`, the first entry of a term. An elected master serves only after it has applied that entry.
 //!
-//! Usually the newly elected master proposes just this one command. The first leader of a cluster may need more:
+//! Usually the newly elected master proposes just this one command. The first leader of a cluster, and the first that
+//! finds a state below the floor of feature levels, proposes up to two others before it:
 //!
-//! - In a new cluster, it first proposes `RaiseFeatureLevel`, to enable the features that all members support.
-//! - A state that was restored from another cluster (the *parent*) still has the parent's id, and refuses `BeginTerm`
-//!   with `WrongCluster`. The master then proposes `ChangeCluster` to replace the id, and `BeginTerm` once more.
-//!   A restored cluster counts as new, so its feature level is raised too.
+//! 1. `RaiseFeatureLevel`, to the level that the members support.
+//! 2. `ChangeCluster`, if the state was restored from another cluster (the *parent*) and still has that id. The order
+//!    matters, because at old levels this command puts no holds on the orders of a backup.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,12 +15,13 @@ use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_runtime::Clock;
 use regency_state::{
-    BeginTerm, ChangeCluster, Command, MasterInfo, Proposal, RaiseFeatureLevel, Refusal, Verdict,
+    BeginTerm, ChangeCluster, Command, FEATURE_LEVEL_FLOOR, MasterInfo, Proposal,
+    RaiseFeatureLevel, Refusal, Verdict,
 };
 use regency_types::{ClusterId, Term};
 use tokio::sync::watch;
 
-use super::new_cluster::initial_feature_level;
+use super::initial_level::wait_for_initial_level;
 use super::peer_status::PeerStatuses;
 use super::proposal::{WriteError, classify_write_result, write};
 use super::session::TermStart;
@@ -28,8 +29,6 @@ use super::term::TermTask;
 use crate::data_dir::identity::Identity;
 use crate::state::{AppliedState, Raft};
 
-/// A log below this index counts as that of a new cluster: it may hold nothing but memberships and elections.
-const FIRST_ENTRIES_MAX: u64 = 8;
 /// Delay before `BeginTerm` is proposed again when no majority has acknowledged the leader yet (no lease).
 const LEASE_RETRY: Duration = Duration::from_millis(2);
 
@@ -86,26 +85,14 @@ struct TermProposer {
     peer_statuses: Arc<PeerStatuses>,
 }
 
-/// The changes that must precede `BeginTerm`.
-#[derive(Default)]
-struct Prerequisites {
-    /// `None` in an existing cluster, and if a member does not report in time which level it supports.
-    feature_level: Option<u32>,
-    cluster_change: Option<ChangeCluster>,
-}
-
 impl TermProposer {
     async fn run(self) -> Result<TermStart, BeginTermError> {
         // openraft elects no leader without a membership, and there is no membership without a cluster.
         let cluster = self.identity.cluster().ok_or(BeginTermError::NoCluster)?;
-        let mut prerequisites = Prerequisites::default();
-        if self.is_new_cluster(cluster) {
-            prerequisites.feature_level =
-                initial_feature_level(&self.raft, &self.peer_statuses).await;
-        }
+        let level = self.level_to_begin_at(cluster).await;
         let mut data_metrics = self.raft.data_metrics();
         loop {
-            let command = self.next_command(cluster, &mut prerequisites);
+            let command = self.next_command(cluster, level);
             let verdict = match self.propose(command.clone()).await {
                 Ok(verdict) => verdict,
                 Err(WriteError::NoLease) => {
@@ -126,38 +113,40 @@ impl TermProposer {
                 }
                 // The feature level was raised.
                 (_, Ok(_)) => {}
-                (
-                    Command::BeginTerm(_) | Command::RaiseFeatureLevel(_),
-                    Err(Refusal::WrongCluster),
-                ) => {
-                    self.add_restore_prerequisites(cluster, &mut prerequisites)
-                        .await?;
-                }
                 (_, Err(refusal)) => return Err(self.refusal_error(refusal, cluster)),
             }
         }
     }
 
-    fn is_new_cluster(&self, cluster: ClusterId) -> bool {
-        let last_index = self.raft.metrics().borrow_watched().last_log_index;
-        match self.states.borrow().state.cluster() {
-            // A state that was restored from another cluster also begins a new one.
-            Some(state_cluster) => state_cluster != cluster,
-            // The state also has no cluster while a longer log is not applied yet.
-            None => last_index.is_none_or(|last_index| last_index < FIRST_ENTRIES_MAX),
+    /// The feature level that the state must have before the term begins.
+    async fn level_to_begin_at(&self, cluster: ClusterId) -> u32 {
+        let is_ready = |applied: &AppliedState| {
+            let state = &applied.state;
+            state.cluster() == Some(cluster) && state.feature_level() >= FEATURE_LEVEL_FLOOR
+        };
+        // The state may only lag behind the log. It has caught up with the blank entry that openraft appends for a new leader.
+        let mut states = self.states.clone();
+        let is_known =
+            |applied: &Arc<AppliedState>| is_ready(applied) || applied.term.0 >= self.term;
+        let needs_level = states
+            .wait_for(is_known)
+            .await
+            .is_ok_and(|applied| !is_ready(&applied));
+        if needs_level {
+            wait_for_initial_level(&self.raft, &self.peer_statuses).await
+        } else {
+            FEATURE_LEVEL_FLOOR
         }
     }
 
-    fn next_command(&self, cluster: ClusterId, prerequisites: &mut Prerequisites) -> Command {
-        let current_level = self.states.borrow().state.feature_level();
-        let raise_to = prerequisites
-            .feature_level
-            .filter(|level| *level > current_level);
-        match (raise_to, prerequisites.cluster_change.take()) {
-            // A cluster change that is dropped here is added again when the state refuses `BeginTerm`.
-            (Some(level), _) => Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
-            (None, Some(change)) => Command::ChangeCluster(change),
-            (None, None) => Command::BeginTerm(BeginTerm {
+    /// Each of these commands may be proposed again after an unknown outcome.
+    fn next_command(&self, cluster: ClusterId, level: u32) -> Command {
+        if self.states.borrow().state.feature_level() < level {
+            return Command::RaiseFeatureLevel(RaiseFeatureLevel { level });
+        }
+        match self.change_from_parent_cluster(cluster) {
+            Some(change) => Command::ChangeCluster(change),
+            None => Command::BeginTerm(BeginTerm {
                 cluster,
                 term: Term(self.term),
                 master: self.master.clone(),
@@ -178,29 +167,10 @@ impl TermProposer {
         classify_write_result(written.await)
     }
 
-    /// Handles a state with another cluster's id. Fails unless that cluster is a parent of this one.
-    async fn add_restore_prerequisites(
-        &self,
-        cluster: ClusterId,
-        prerequisites: &mut Prerequisites,
-    ) -> Result<(), BeginTermError> {
-        let Some(change) = self.change_from_parent_cluster(cluster) else {
-            return Err(self.refusal_error(Refusal::WrongCluster, cluster));
-        };
-        prerequisites.cluster_change = Some(change);
-        // `is_new_cluster` misses a recovery without a snapshot, because the state has the parent's id only once the
-        // log has been applied.
-        if prerequisites.feature_level.is_none() {
-            prerequisites.feature_level =
-                initial_feature_level(&self.raft, &self.peer_statuses).await;
-        }
-        Ok(())
-    }
-
     /// The command that moves the state to the cluster `to`, if it belongs to one that this directory was restored from.
     fn change_from_parent_cluster(&self, to: ClusterId) -> Option<ChangeCluster> {
         let applied = self.states.borrow();
-        let from = applied.state.cluster()?;
+        let from = applied.state.cluster().filter(|from| *from != to)?;
         self.identity.descends_from(from).then_some(ChangeCluster {
             from,
             to,

@@ -127,12 +127,7 @@ impl LeaderLiveness {
             let log_write = report(*node).map_or(Duration::ZERO, |report| report.log_write);
             log_write <= timing.election_max && !self.peer_statuses.is_disk_full(*node)
         };
-        // An earlier release may only seem stalled: it hides a busy disk, and up to 0.3 a large entry that is arriving.
-        let is_judged = |node: &NodeId| !self.peer_statuses.makes_no_reports(*node);
-        let successors = others()
-            .filter(is_running)
-            .filter(can_store)
-            .filter(is_judged);
+        let successors = others().filter(is_running).filter(can_store);
         successors.map(|node| node.0).collect()
     }
 

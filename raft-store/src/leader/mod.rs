@@ -3,8 +3,8 @@
 mod begin_term;
 mod config_mismatches;
 mod heartbeats;
+mod initial_level;
 mod liveness;
-mod new_cluster;
 mod peer_probe;
 mod peer_status;
 mod proposal;

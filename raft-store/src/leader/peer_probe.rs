@@ -24,7 +24,7 @@ use super::peer_status::{PeerStatus, PeerStatuses};
 use crate::metrics;
 use crate::network::{PeerNetworks, RequestError, connect_ahead, identify, verify_responder};
 use crate::server_changes::ServerChanges;
-use crate::state::{CommitAge, Raft};
+use crate::state::Raft;
 use crate::timing::Timing;
 use crate::types::{Member, MemberInfo};
 
@@ -47,7 +47,6 @@ pub(crate) struct PeerProbe {
     pub(crate) state_hash_every_entries: u64,
     pub(crate) mismatches: Arc<ConfigMismatches>,
     pub(crate) peer_statuses: Arc<PeerStatuses>,
-    pub(crate) commit_age: Arc<CommitAge>,
     /// Whether members may have addresses other than those in `--peers`.
     pub(crate) peers_may_change_address: bool,
     /// This master's advertised addresses.
@@ -332,13 +331,6 @@ impl PeerProbe {
         self.networks.peers.addresses.note_claims_in(response);
         self.peer_statuses
             .note_status(member.node, PeerStatus::from_response(response));
-        let is_serving_leader = response.serves == Some(true);
-        if is_serving_leader && !response.probes_commits {
-            // The leader is of an older version, which appends no entries while there are no writes. So a long time
-            // since the last commit is no sign of a fault.
-            self.commit_age.reset();
-        }
-        // Earlier releases do not report these settings.
         if let Some(theirs) = timing_from_proto(response.timing.as_ref()) {
             self.compare_timing(member.node, theirs);
         }

@@ -11,7 +11,7 @@ use regency_types::NodeId;
 use super::quorum_disk_full::QuorumDiskFull;
 use crate::convert;
 use crate::disk::{DiskMonitor, DiskSpace, DiskSpaceLevel};
-use crate::feature_level::BuildVersion;
+use crate::feature_level::{BuildVersion, OutdatedMaster};
 use crate::health::Vitals;
 use crate::network::{MemberReport, MisconfiguredPeer, ProcessReport};
 
@@ -23,7 +23,6 @@ const UNRESPONSIVE_MAX: Duration = Duration::from_secs(1);
 /// The status that a member reported about itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PeerStatus {
-    /// `None` if its version does not report disk space.
     pub(crate) disk_space: Option<DiskSpace>,
     pub(crate) build_version: BuildVersion,
     /// Members that this member does not reach at the address in its `--peers`.
@@ -122,6 +121,14 @@ impl PeerStatuses {
         levels.min().flatten()
     }
 
+    /// Checks that no other member has last reported a level below the floor.
+    pub(crate) fn check_floor(&self) -> Result<(), OutdatedMaster> {
+        let others = self.others.read().unwrap_or_else(PoisonError::into_inner);
+        others
+            .iter()
+            .try_for_each(|(node, status)| status.build_version.clone().check_floor(*node))
+    }
+
     fn recent_status(&self, node: NodeId) -> Option<PeerStatus> {
         let others = self.others.read().unwrap_or_else(PoisonError::into_inner);
         let status = others.get(&node);
@@ -152,15 +159,9 @@ impl PeerStatuses {
         )
     }
 
-    /// Returns another member's recent report; `None` also if its release makes none.
+    /// Returns another member's recent report.
     pub(crate) fn member_report(&self, node: NodeId) -> Option<MemberReport> {
         self.recent_status(node)?.member_report
-    }
-
-    /// Whether another member is known to run a release that makes no reports.
-    pub(crate) fn makes_no_reports(&self, node: NodeId) -> bool {
-        self.recent_status(node)
-            .is_some_and(|status| status.member_report.is_none())
     }
 
     /// Returns this master's report.
@@ -283,7 +284,10 @@ impl PeerStatuses {
 }
 
 /// Whether each set of voters still has a majority without the excluded ones.
-fn has_majority_without(voters: &[BTreeSet<u64>], is_excluded: impl Fn(NodeId) -> bool) -> bool {
+pub(super) fn has_majority_without(
+    voters: &[BTreeSet<u64>],
+    is_excluded: impl Fn(NodeId) -> bool,
+) -> bool {
     voters.iter().all(|set| {
         let remaining = set.iter().filter(|node| !is_excluded(NodeId(**node)));
         remaining.count() * 2 > set.len()

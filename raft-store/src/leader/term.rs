@@ -8,7 +8,8 @@
 //! Each uninterrupted period in which the master is published as leader is a *session*. A term can have several
 //! sessions, if an unfit leader recovers before another master is elected.
 //!
-//! The task halts the master after a fatal error, or if its data directory was rolled back to an older copy.
+//! The task halts the master after a fatal error, if its data directory was rolled back to an older copy, or if an
+//! outdated member keeps the cluster below the floor of feature levels.
 
 mod disk_transfer;
 
@@ -21,8 +22,8 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
 use regency_runtime::Clock;
-use regency_state::MasterInfo;
 use regency_state::model::MasterName;
+use regency_state::{FEATURE_LEVEL_FLOOR, MasterInfo};
 use regency_telemetry::ClusterEvent;
 use regency_types::{NodeId, Term};
 use tokio::sync::watch;
@@ -34,6 +35,7 @@ use super::session::{Session, TermStart};
 use super::takeover::{ElectionObservation, Takeover, TakeoverObserver};
 use crate::adaptive_timing::AdaptiveTiming;
 use crate::data_dir::identity::Identity;
+use crate::feature_level::OutdatedMaster;
 use crate::health::{UnfitReason, Vitals, last_quorum_ack};
 use crate::leadership::{LeaderContact, Leadership, Role};
 use crate::metrics;
@@ -183,6 +185,10 @@ impl TermTask {
                         self.halt_and_stop_core(rollback_message(&rollback)).await;
                         break;
                     }
+                    if let Err(outdated) = self.check_floor() {
+                        self.halt_and_stop_core(outdated.to_string()).await;
+                        break;
+                    }
                 }
                 result = election.phase.wait_for_begin_term() => match result {
                     Ok(start) => election.note_term_begun(start),
@@ -222,6 +228,15 @@ impl TermTask {
             TermPhase::NotElected | TermPhase::Beginning { .. } => {}
             TermPhase::Begun(_) => election.observer.note_fitness(view.unfit_reason),
         }
+    }
+
+    /// Finds an outdated member that was down when this master started. Once the state has reached the floor, it is
+    /// that member which halts.
+    fn check_floor(&self) -> Result<(), OutdatedMaster> {
+        if self.states.borrow().state.feature_level() >= FEATURE_LEVEL_FLOOR {
+            return Ok(());
+        }
+        self.peer_statuses.check_floor()
     }
 
     fn publish_stop(&self) {

@@ -1,7 +1,7 @@
 //! The timeout of an open append stream, which doubles after each stall.
 //!
-//! While a large request arrives, a follower sends *receipts*, which restart the timeout. Releases up to 0.3 send none,
-//! and on a very slow link they are rare. A request may then need longer than a fixed timeout on every retry.
+//! While a large request arrives, a follower sends *receipts*, which restart the timeout. On a very slow link they are
+//! rare. A request may then need longer than a fixed timeout on every retry.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;

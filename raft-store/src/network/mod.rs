@@ -32,7 +32,7 @@ pub use self::high_water::RolledBack;
 pub use self::member_report::MemberReport;
 pub(crate) use self::peers::Peers;
 pub(crate) use self::requests::{
-    RequestError, WatchOutcome, connect_ahead, identify, identify_on_new_connection, read_index,
-    request_pre_vote, state_hash, watch_connection,
+    RequestError, WatchOutcome, connect_ahead, identify, identify_anonymously,
+    identify_on_new_connection, read_index, request_pre_vote, state_hash, watch_connection,
 };
 pub use reports::ProcessReport;

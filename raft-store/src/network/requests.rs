@@ -54,6 +54,16 @@ pub(crate) async fn identify_on_new_connection(
     identify_on(channel, identify_request(peers, own), timeout).await
 }
 
+/// As [`identify`], for a master that has not read its own identity yet.
+pub(crate) async fn identify_anonymously(
+    peers: &Peers,
+    address: &str,
+    timeout: Duration,
+) -> Result<proto::IdentifyResponse, RequestError> {
+    let channel = peers.new_channel(address, None, ChannelPurpose::Control)?;
+    identify_on(channel, proto::IdentifyRequest::default(), timeout).await
+}
+
 async fn identify_on(
     channel: Channel,
     request: proto::IdentifyRequest,

@@ -17,7 +17,6 @@ use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreacha
 use openraft::network::RPCTypes;
 use openraft::raft::SnapshotResponse;
 use regency_rpc::proto::regency::raft::v1 as proto;
-use regency_rpc::status::describe;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
@@ -262,13 +261,6 @@ impl PeerNetwork {
             Ok(Ok(response)) => {
                 self.note_response(purpose);
                 Ok(response.into_inner().offset)
-            }
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                tracing::debug!(
-                    why = describe(&status),
-                    "peer runs an older release that cannot resume snapshot transfers"
-                );
-                Ok(0)
             }
             Ok(Err(status)) => Err(self.status_to_error(&status)),
             Err(_) => {

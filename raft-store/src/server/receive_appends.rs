@@ -107,7 +107,6 @@ impl RaftService {
         requests: mpsc::Sender<AppendEntriesRequest<TypeConfig>>,
         responses: &ResponseSender,
     ) -> Result<(), Status> {
-        let accepts_receipts = message.accepts_receipts;
         let mut last_receipt = Instant::now();
         loop {
             let request = self.accept_request(raft, message)?;
@@ -119,7 +118,7 @@ impl RaftService {
                 self.note_bytes_from(raft, vote);
                 // The leader takes a receipt for progress, which bytes that queue behind a stalled disk are not.
                 let is_storing = self.vitals.disk_stall() <= self.timing.disk_stall_max();
-                if accepts_receipts && is_storing && last_receipt.elapsed() >= RECEIPT_INTERVAL {
+                if is_storing && last_receipt.elapsed() >= RECEIPT_INTERVAL {
                     last_receipt = Instant::now();
                     // A full queue needs no receipt: the queued responses reach the leader instead.
                     let _ = responses.try_send(Ok(self.receipt()));

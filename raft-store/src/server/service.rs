@@ -272,9 +272,7 @@ impl RaftRpc for RaftService {
         let caller = transport(&request);
         let message = request.into_inner();
         let raft = self.admit_candidate(&caller, &message).await?;
-        let own_vote = raft.server_metrics().borrow_watched().vote;
-        let vote_request =
-            convert::vote_request_from_proto(&message, own_vote).map_err(|e| malformed(&e))?;
+        let vote_request = convert::vote_request_from_proto(&message).map_err(|e| malformed(&e))?;
         let vote_request = self.evidence.waive_lease(raft, vote_request);
         let requested_vote = vote_request.vote;
         let response = raft.vote(vote_request).await.map_err(stopped)?;
@@ -290,9 +288,7 @@ impl RaftRpc for RaftService {
         let caller = transport(&request);
         let message = request.into_inner();
         let raft = self.admit_candidate(&caller, &message).await?;
-        let own_vote = raft.server_metrics().borrow_watched().vote;
-        let vote_request =
-            convert::vote_request_from_proto(&message, own_vote).map_err(|e| malformed(&e))?;
+        let vote_request = convert::vote_request_from_proto(&message).map_err(|e| malformed(&e))?;
         let response = match self.evidence.pre_vote(raft, &vote_request).await {
             Some(response) => response,
             // There is no evidence against the leader, so the core responds and honours the lease.

@@ -6,7 +6,7 @@ use regency_log_engine::EngineError;
 
 use crate::config::ConfigError;
 use crate::data_dir::identity::IdentityError;
-use crate::feature_level::UnsupportedFeatureLevel;
+use crate::feature_level::{OutdatedMaster, UnsupportedFeatureLevel};
 use crate::network::RolledBack;
 use crate::snapshot::SnapshotError;
 
@@ -85,6 +85,9 @@ pub enum StartError {
     /// The cluster's feature level is higher than this master supports.
     #[error(transparent)]
     FeatureLevel(#[from] UnsupportedFeatureLevel),
+    /// A peer is of a release that this one cannot work with.
+    #[error(transparent)]
+    OutdatedPeer(#[from] OutdatedMaster),
     /// Threads could not be made.
     #[error("cannot start threads for replication")]
     Threads(#[source] std::io::Error),

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod error;
 mod open;
+mod outdated_peers;
 mod plain_peers;
 mod raft;
 mod start;

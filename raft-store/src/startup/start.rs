@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::error::StartError;
 use super::storage::Storage;
 use super::tasks::{self, LeadershipChannels, TaskContext};
-use super::{open, plain_peers, raft, wrong_cluster};
+use super::{open, outdated_peers, plain_peers, raft, wrong_cluster};
 use crate::adaptive_timing::AdaptiveTiming;
 use crate::config::{Config, ConfigError};
 use crate::consensus::{Consensus, ConsensusInner};
@@ -50,6 +50,7 @@ impl Consensus {
         config.check()?;
         // A master that requires TLS could never join peers that run without it.
         plain_peers::check(&config).await?;
+        outdated_peers::check(&config).await?;
         let progress = StartProgress::new();
         if regency_runtime::simulated() {
             // The simulator has one thread, and detects stalls itself.
@@ -195,7 +196,6 @@ impl Consensus {
             ),
             vitals,
             states,
-            commit_age,
             peers_may_change_address: config.listens.is_some(),
             listens_on_advertised_ports: config.listens_on_advertised_ports(),
         };
@@ -244,7 +244,7 @@ impl Consensus {
             effects: storage.effects,
             entries: storage.entries,
             contact: task_context.contact,
-            commit_age: task_context.commit_age,
+            commit_age,
             audit: storage.audit,
             autopilot: config.autopilot,
             health_history: Mutex::default(),

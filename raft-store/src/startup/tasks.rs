@@ -34,7 +34,7 @@ use crate::network::PeerNetworks;
 use crate::server::{RaftService, RaftSlot};
 use crate::server_changes::ServerChanges;
 use crate::snapshot::SnapshotStore;
-use crate::state::{AppliedState, CommitAge, EffectSink, Raft, StateAudit};
+use crate::state::{AppliedState, EffectSink, Raft, StateAudit};
 use crate::ticker::Ticker;
 use crate::types::MemberInfo;
 
@@ -83,7 +83,6 @@ pub(super) struct TaskContext {
     pub(super) peer_statuses: Arc<PeerStatuses>,
     pub(super) vitals: Arc<Vitals>,
     pub(super) states: watch::Receiver<Arc<AppliedState>>,
-    pub(super) commit_age: Arc<CommitAge>,
     /// Whether members may have addresses other than those in `--peers`.
     pub(super) peers_may_change_address: bool,
     /// Whether this master listens on the ports that it advertises.
@@ -166,7 +165,6 @@ impl TaskContext {
                 state_hash_every_entries,
                 mismatches: Arc::clone(&mismatches),
                 peer_statuses: Arc::clone(&self.peer_statuses),
-                commit_age: Arc::clone(&self.commit_age),
                 peers_may_change_address: self.peers_may_change_address,
                 advertised: self.own.clone(),
                 listens_on_advertised_ports: self.listens_on_advertised_ports,

@@ -29,12 +29,6 @@ impl CommitAge {
         self.0.store(us, Ordering::Relaxed);
     }
 
-    /// Resets the age without a new entry. This is for a leader of an older release, which writes no periodic entries:
-    /// under it, an old entry may only mean that the cluster is idle.
-    pub(crate) fn reset(&self) {
-        self.note_applied();
-    }
-
     pub(crate) fn age(&self) -> Duration {
         now().saturating_sub(Duration::from_micros(self.0.load(Ordering::Relaxed)))
     }

@@ -1,8 +1,8 @@
 //! Tests of feature levels with masters of different versions: the initial level, raising it, and outdated masters.
 
 use crate::common::{Cluster, leadership};
-use regency_raft_store::{MemberError, ProposeError, StartError, UnsupportedFeatureLevel};
-use regency_state::{Command, FEATURE_LEVEL, RaiseFeatureLevel, ReportStateHash};
+use regency_raft_store::{MemberError, StartError, UnsupportedFeatureLevel};
+use regency_state::{Command, FEATURE_LEVEL, FEATURE_LEVEL_FLOOR, RaiseFeatureLevel};
 use regency_testkit::wait::{PATIENCE, until};
 use regency_types::NodeId;
 
@@ -10,10 +10,10 @@ fn raise(level: u32) -> Command {
     Command::RaiseFeatureLevel(RaiseFeatureLevel { level })
 }
 
-fn beyond_first() -> UnsupportedFeatureLevel {
+fn beyond_floor() -> UnsupportedFeatureLevel {
     UnsupportedFeatureLevel {
         cluster: FEATURE_LEVEL,
-        supported: 1,
+        supported: FEATURE_LEVEL_FLOOR,
     }
 }
 
@@ -67,10 +67,45 @@ async fn a_new_cluster_begins_at_the_level_that_all_its_members_support() {
 
     let mut mixed = Cluster::new(3);
     mixed.start(0).await;
-    mixed.log.feature_level_max = 2;
+    mixed.log.feature_level_max = FEATURE_LEVEL_FLOOR;
     mixed.start(1).await;
     mixed.start(2).await;
-    assert_eq!(first_levels(&mixed).await, [2; 3]);
+    assert_eq!(first_levels(&mixed).await, [FEATURE_LEVEL_FLOOR; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_master_beside_one_below_the_floor_names_both_upgrades_and_writes_nothing() {
+    let mut cluster = Cluster::new(3);
+    cluster.log.feature_level_max = FEATURE_LEVEL_FLOOR - 1;
+    cluster.start(2).await;
+    cluster.log.feature_level_max = FEATURE_LEVEL;
+    let refused = cluster.try_start(0).await.expect_err("a peer is too old");
+    let reason = refused.to_string();
+    for part in [
+        "master 3 ",
+        "level 23",
+        "to 0.5.0 first",
+        "stop all masters",
+    ] {
+        assert!(reason.contains(part), "{reason}");
+    }
+    assert!(!cluster.dir(0).exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_master_halts_when_a_member_below_the_floor_appears_later() {
+    let mut cluster = Cluster::new(3);
+    cluster.start(0).await;
+    cluster.start(1).await;
+    cluster.log.feature_level_max = FEATURE_LEVEL_FLOOR - 1;
+    cluster.start(2).await;
+    let halted = tokio::time::timeout(PATIENCE, cluster.master(0).halted());
+    let reason = halted.await.expect("it stops");
+    assert!(reason.contains("stop all masters"), "{reason}");
+    for (_, master) in cluster.masters() {
+        assert_eq!(master.state().get().state.term(), None);
+        assert_eq!(master.feature_level(), 1);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,7 +114,7 @@ async fn the_level_waits_for_the_oldest_member() {
     cluster.log.state_hash_every_entries = 5;
     cluster.start(0).await;
     cluster.start(1).await;
-    cluster.log.feature_level_max = 1;
+    cluster.log.feature_level_max = FEATURE_LEVEL_FLOOR;
     cluster.start(2).await;
     for epoch in 1..=8 {
         cluster.write(epoch).await;
@@ -87,28 +122,12 @@ async fn the_level_waits_for_the_oldest_member() {
     lead(&cluster, 0).await;
     assert_eq!(
         reported_levels(&cluster, 0).await,
-        [FEATURE_LEVEL, FEATURE_LEVEL, 1]
+        [FEATURE_LEVEL, FEATURE_LEVEL, FEATURE_LEVEL_FLOOR]
     );
     let leader = cluster.master(0);
     assert_eq!(leader.feature_level_to_raise(), None);
     let levels = (leader.feature_level(), leader.feature_level_max());
-    assert_eq!(levels, (1, FEATURE_LEVEL));
-
-    // What needs a higher one does not get into the log.
-    let last = leader.status().last_log_index;
-    let report = ReportStateHash {
-        node: NodeId(1),
-        index: 5,
-        schema: 1,
-        digest: 0,
-    };
-    let refused = leader.propose(Command::ReportStateHash(report)).await;
-    let too_early = ProposeError::FeatureLevel {
-        needed: 2,
-        level: 1,
-    };
-    assert_eq!(refused, Err(too_early));
-    assert_eq!(leader.status().last_log_index, last);
+    assert_eq!(levels, (FEATURE_LEVEL_FLOOR, FEATURE_LEVEL));
 
     // Old and new masters make the same state of the same log.
     let collecting = leader.state_hashes(None);
@@ -147,7 +166,7 @@ async fn an_old_master_stops_at_a_higher_level_and_does_not_start_again() {
     let mut cluster = Cluster::new(3);
     cluster.start(0).await;
     cluster.start(1).await;
-    cluster.log.feature_level_max = 1;
+    cluster.log.feature_level_max = FEATURE_LEVEL_FLOOR;
     cluster.start(2).await;
     lead(&cluster, 0).await;
     // No leader would propose this here; it simulates an old master that joined at the last moment.
@@ -155,7 +174,7 @@ async fn an_old_master_stops_at_a_higher_level_and_does_not_start_again() {
     verdict.expect("committed").expect("raised");
     let halted = tokio::time::timeout(PATIENCE, cluster.master(2).halted());
     let reason = halted.await.expect("the old one stops");
-    assert!(reason.contains(&beyond_first().to_string()), "{reason}");
+    assert!(reason.contains(&beyond_floor().to_string()), "{reason}");
     assert!(!reason.contains('\n'), "{reason}");
     assert!(reason.contains("--feature-level-max"), "{reason}");
 
@@ -170,10 +189,10 @@ async fn an_old_master_stops_at_a_higher_level_and_does_not_start_again() {
     // With the level in its log or in its snapshot, an older one does not even start.
     cluster.master(2).shutdown().await;
     cluster.kill(2);
-    cluster.log.feature_level_max = 1;
+    cluster.log.feature_level_max = FEATURE_LEVEL_FLOOR;
     let refused = cluster.try_start(2).await.expect_err("too old");
     let reason = refused.to_string();
-    assert!(reason.contains(&beyond_first().to_string()), "{reason}");
+    assert!(reason.contains(&beyond_floor().to_string()), "{reason}");
     cluster.log.feature_level_max = FEATURE_LEVEL;
     cluster.start(2).await;
     cluster.write(3).await;
@@ -184,17 +203,17 @@ async fn an_old_master_stops_at_a_higher_level_and_does_not_start_again() {
     })
     .await;
     cluster.kill(2);
-    cluster.log.feature_level_max = 1;
+    cluster.log.feature_level_max = FEATURE_LEVEL_FLOOR;
     let refused = cluster.try_start(2).await.expect_err("too old");
     let StartError::FeatureLevel(beyond) = refused else {
         panic!("{refused}");
     };
-    assert_eq!(beyond, beyond_first());
+    assert_eq!(beyond, beyond_floor());
 
     // Nor is one added.
     let mut foreign = Cluster::new(2);
     foreign.bootstrap = false;
-    foreign.log.feature_level_max = 1;
+    foreign.log.feature_level_max = FEATURE_LEVEL_FLOOR;
     let mut spec = foreign.peer(0).clone();
     spec.id = NodeId(4);
     foreign.set_peers(vec![spec.clone()]);
@@ -210,7 +229,7 @@ async fn an_old_master_stops_at_a_higher_level_and_does_not_start_again() {
     let refused = cluster.master(leader).add_learner(&spec).await;
     let too_old = MemberError::TooOld {
         node: spec.id,
-        supported: 1,
+        supported: FEATURE_LEVEL_FLOOR,
         level: FEATURE_LEVEL,
     };
     assert_eq!(refused, Err(too_old));
