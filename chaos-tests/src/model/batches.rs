@@ -28,7 +28,7 @@ impl Log {
             wall: last.wall,
             command,
         };
-        // The model raises the level only for built-in frameworks.
+        // A history that climbs may still be at a level without batches.
         let mut single = self.earlier.clone();
         single.apply(&at_same_time(Command::RaiseFeatureLevel(
             RaiseFeatureLevel {

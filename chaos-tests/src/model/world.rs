@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use regency_leader_core::session;
 use regency_mutants::{Mutant, on};
 use regency_resources::{Milli, Resources};
-use regency_state::{BeginTerm, Command, Effect, MasterInfo, Proposal, State, Verdict};
+use regency_state::{
+    BeginTerm, Command, Effect, FEATURE_LEVEL, MasterInfo, Proposal, RaiseFeatureLevel, State,
+    Verdict,
+};
 use regency_state_testkit::agent::Crash;
 use regency_testkit::Rng;
 use regency_types::{AgentEpoch, ClusterId, DurationMs, Incarnation, NodeId, Term, WallTime};
@@ -22,6 +25,9 @@ use crate::invariants::{CheckResult, Entry, Evidence, Invariants, Violation};
 
 /// The most entries between `Log::earlier` and the newest state.
 const EARLIER_ENTRIES_MAX: usize = 3;
+
+/// One in this many histories begins at the first feature level, and climbs with each term. The others run at the newest.
+const CLIMBING_EVERY: u64 = 10;
 
 const CLUSTER: ClusterId = ClusterId(7);
 /// The number of ids that one agent can generate.
@@ -48,6 +54,8 @@ pub struct World {
     /// A deposed leader that has not noticed yet.
     pub(super) old: Option<Leader>,
     pub(super) term: Term,
+    /// The feature level of the next term.
+    next_level: u32,
     pub(super) connections: BTreeMap<u64, Connection>,
     pub(super) agents: Vec<SimAgent>,
     pub(super) frameworks: Vec<SimFramework>,
@@ -79,6 +87,11 @@ impl World {
             leader: None,
             old: None,
             term: Term(0),
+            next_level: if seed % CLIMBING_EVERY == CLIMBING_EVERY - 1 {
+                1
+            } else {
+                FEATURE_LEVEL
+            },
             connections: BTreeMap::new(),
             agents: Vec::new(),
             frameworks: Vec::new(),
@@ -444,6 +457,11 @@ impl World {
         if on(Mutant::LoseCommitted) {
             self.log.state = self.log.earlier.clone();
         }
+        let level = self.next_level;
+        if self.log.state.feature_level() < level {
+            self.append_before_serving(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }))?;
+        }
+        self.next_level = FEATURE_LEVEL.min(level * 2 + 1);
         let command = Command::BeginTerm(BeginTerm {
             cluster: CLUSTER,
             term,
@@ -461,10 +479,18 @@ impl World {
         if carried {
             self.count_fault(Fault::UpdateCarriedOver);
         }
-        let number = self.log.number();
+        self.append_before_serving(command)?;
+        self.count_fault(Fault::Failover);
+        let state = self.log.state.clone();
+        self.leader = Some(Leader::new(term, state, self.now_ms));
+        Ok(())
+    }
+
+    /// Commits one of the first entries of the newest term.
+    fn append_before_serving(&mut self, command: Command) -> CheckResult {
         let entry = PendingProposal {
-            number,
-            term,
+            number: self.log.number(),
+            term: self.term,
             // Cluster time has not advanced since the last entry, because no leader served.
             proposal: Proposal {
                 proposed_at: self.log.state.now(),
@@ -474,11 +500,7 @@ impl World {
             caller: Caller::Duty,
             evidence: None,
         };
-        let _verdict = self.append(&entry)?;
-        self.count_fault(Fault::Failover);
-        let state = self.log.state.clone();
-        self.leader = Some(Leader::new(term, state, self.now_ms));
-        Ok(())
+        self.append(&entry).map(drop)
     }
 
     // ---- What a leader does because of an entry

@@ -4,8 +4,9 @@ use regency_resources::{Milli, Resources};
 use regency_state::model::{LeaderChangeReason, LeaderChangeStages, MasterName};
 use regency_state::{
     BeginTerm, ChangeCluster, ClearSuspicion, Command, ExpireFilters, ExpireFramework,
-    ExpireOffers, FrameworkDisconnected, IssueOffers, MarkAgentUnreachable, MasterInfo, OfferPlan,
-    RaiseFeatureLevel, RecordLeaderChange, ReportStateHash, RescindOffers, State, SuspectAgents,
+    ExpireOffers, FEATURE_LEVEL, FrameworkDisconnected, IssueOffers, MarkAgentUnreachable,
+    MasterInfo, OfferPlan, RaiseFeatureLevel, RecordLeaderChange, ReportStateHash, RescindOffers,
+    State, SuspectAgents,
 };
 use regency_types::{
     AgentId, ClusterId, ClusterTime, DurationMs, FrameworkId, Incarnation, NodeId, OfferId, Term,
@@ -69,9 +70,10 @@ impl Workload {
     }
 
     /// Raises the feature level, as after all members were upgraded, or repeats such a command.
-    pub(super) fn raise_feature_level(&mut self) -> Command {
+    pub(super) fn raise_feature_level(&mut self, state: &State) -> Command {
+        let step = self.rng.below(u64::from(FEATURE_LEVEL) / 2) as u32;
         Command::RaiseFeatureLevel(RaiseFeatureLevel {
-            level: u32::try_from(1 + self.rng.below(4)).unwrap_or(1),
+            level: FEATURE_LEVEL.min(state.feature_level() + step),
         })
     }
 

@@ -16,7 +16,7 @@ mod transactions;
 
 use std::collections::BTreeMap;
 
-use regency_state::{ApplyResult, Command, Proposal, State};
+use regency_state::{ApplyResult, Command, FEATURE_LEVEL, Proposal, RaiseFeatureLevel, State};
 use regency_types::{ClusterTime, DurationMs, Generation, StreamId, TaskKey, UpdateUuid, WallTime};
 
 use agents::WorkloadAgent;
@@ -27,6 +27,8 @@ use schedulers::WorkloadScheduler;
 const PAUSE_MAX: DurationMs = DurationMs(2_000);
 /// The number of entries that are kept to be proposed again.
 const PAST_MAX: usize = 32;
+/// One in this many histories begins at the first feature level, and climbs. The others run at the newest.
+const CLIMBING_EVERY: u64 = 10;
 
 /// The simulated cluster of one seed.
 #[derive(Debug)]
@@ -34,6 +36,7 @@ pub struct Workload {
     rng: Rng,
     now: ClusterTime,
     term: u64,
+    first_level: u32,
     n_minted: u128,
     agents: Vec<WorkloadAgent>,
     schedulers: Vec<WorkloadScheduler>,
@@ -53,6 +56,11 @@ impl Workload {
             rng,
             now: ClusterTime(0),
             term: 0,
+            first_level: if seed % CLIMBING_EVERY == CLIMBING_EVERY - 1 {
+                1
+            } else {
+                FEATURE_LEVEL
+            },
             n_minted: 0,
             agents: Vec::new(),
             schedulers: Vec::new(),
@@ -73,7 +81,11 @@ impl Workload {
 
     /// Returns the next proposal, given the newest state.
     pub fn next(&mut self, state: &State) -> Proposal {
-        let command = if state.term().is_none() {
+        let command = if state.feature_level() < self.first_level {
+            Command::RaiseFeatureLevel(RaiseFeatureLevel {
+                level: self.first_level,
+            })
+        } else if state.term().is_none() {
             self.begin_term(state)
         } else {
             loop {
@@ -116,7 +128,7 @@ impl Workload {
             60..=93 => self
                 .scheduler_acts(state)
                 .map(|call| self.maybe_in_transaction(call)),
-            94 if self.rng.chance(10) => Some(self.raise_feature_level()),
+            94 if self.rng.chance(70) => Some(self.raise_feature_level(state)),
             95 => self.principal_acts(state),
             94..=96 => self.repeat(state),
             97 if self.rng.chance(30) => Some(self.report_state_hash()),
