@@ -47,7 +47,10 @@ fn frame_content_len(entry: &[u8]) -> Option<usize> {
 }
 
 /// As [`regency_stored::decode_proposal`], for an entry in either form.
-pub(crate) fn decode_entry(entry: &[u8]) -> Result<Proposal, StoredError> {
+///
+/// # Errors
+/// When the entry is damaged, or of a later release.
+pub fn decode_entry(entry: &[u8]) -> Result<Proposal, StoredError> {
     let encoded = match frame_content_len(entry) {
         Some(len) => Cow::Owned(
             zstd::bulk::decompress(entry, len)

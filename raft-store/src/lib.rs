@@ -52,6 +52,7 @@ mod types;
 mod uptime;
 
 pub use adaptive_timing::StretchCause;
+pub use compression::decode_entry;
 pub use config::{Config, ConfigError, EngineKind, Limits, ListenPorts, LogConfig, PeerSpec};
 pub use consensus::{
     Backlog, Consensus, ForeignPeer, MemberStatus, ProposeError, ReadError, SaveError,

@@ -10,7 +10,7 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_testkit::wait::{PATIENCE, eventually};
 use serde_json::Value;
 
-const RELEASES: [&str; 2] = ["0.3.0", "0.4.0"];
+const RELEASES: [&str; 3] = ["0.3.0", "0.4.0", "0.5.0"];
 const MASTER: Member = Member::Master(1);
 const AGENT: Member = Member::Agent(1);
 

@@ -7,14 +7,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use regency_log_engine::EngineKind;
+use regency_log_engine::{EngineKind, RecordKind};
+use regency_raft_store::decode_entry;
 use regency_state::{Command, State};
-use regency_stored::{DIGEST_VERSION, RunningDigest, decode_proposal};
+use regency_stored::{DIGEST_VERSION, RunningDigest};
 
 use crate::stored_directories::unpack;
 
 /// Each archive, and the directory of its log.
-const LOGS: [(&str, &str); 4] = [
+const LOGS: [(&str, &str); 5] = [
     ("tests/fixtures/log-level-2.tar.zst", "log"),
     ("tests/fixtures/log-level-3.tar.zst", "log"),
     (
@@ -23,6 +24,10 @@ const LOGS: [(&str, &str); 4] = [
     ),
     (
         "../chaos-tests/support/fixtures/0.4.0.tar.zst",
+        "master/log",
+    ),
+    (
+        "../chaos-tests/support/fixtures/0.5.0.tar.zst",
         "master/log",
     ),
 ];
@@ -48,7 +53,8 @@ fn a_log_of_a_release_gives_the_states_whose_digests_are_in_it() {
         let mut commands = BTreeMap::new();
         for entry in entries {
             // Others are of the log itself: who its members are, and that a leader began.
-            if let Ok(proposal) = decode_proposal(&entry.payload) {
+            if entry.kind == RecordKind::Proposal {
+                let proposal = decode_entry(&entry.payload).expect("a readable entry");
                 state.apply_at(entry.at.index, &proposal);
                 *commands.entry(proposal.command.name()).or_insert(0) += 1;
                 if let Command::ReportStateHash(report) = &proposal.command {
