@@ -1,10 +1,11 @@
 //! Upgrade tests: clusters that an earlier release created are upgraded to this build.
 //!
-//! `REGENCY_RELEASED=$(chaos-tests/support/released VERSION) cargo test --workspace --test end_to_end released:: -- --ignored`
-//! builds that release and runs them.
+//! `REGENCY_RELEASED=$(chaos-tests/support/released) cargo test --workspace --test end_to_end released:: -- --ignored --skip stopped_masters::`
+//! builds the previous release and runs them. `stopped_masters` needs an older one, such as 0.3.0.
 
 mod mixed_masters;
 mod rollouts;
+mod stopped_masters;
 mod workloads;
 
 use std::collections::BTreeSet;
@@ -79,7 +80,6 @@ async fn members_are_upgraded_one_after_the_other_while_tasks_run_and_nothing_is
     upgrade.finish().await;
 }
 
-/// Agents of 0.1.0 limit nothing; later ones that run as root do.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs an earlier release"]
 async fn upgraded_agents_limit_as_before_and_their_tasks_can_be_killed() {
@@ -245,7 +245,7 @@ impl Upgrade {
         self.scheduler.state(id)
     }
 
-    /// The version in the build metric of a master. Those of 0.1.0 have no such metric.
+    /// The version in the build metric of a master.
     async fn exported_version(&self, id: u64) -> Option<String> {
         let address = &self.cluster.info(Member::Master(id)).http;
         let answer = Http::default().get(address, "/metrics", PATIENCE).await;

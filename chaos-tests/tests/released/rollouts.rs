@@ -1,14 +1,13 @@
 //! An upgrade under an app in each phase of a rollout.
 
 use std::collections::BTreeMap;
-use std::process::Command;
 
 use regency_chaos_tests::cluster::Member;
 use regency_chaos_tests::operator::Operator;
 use regency_testkit::wait::eventually;
 use serde_json::{Value, json};
 
-use super::{MASTERS, Upgrade, released_program};
+use super::{MASTERS, Upgrade};
 use crate::services::client::{Client, app};
 
 /// Each app, with its gate before the upgrade and the release that it runs in the end.
@@ -102,13 +101,6 @@ async fn begin_rollouts(client: &Client, signal: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs an earlier release"]
 async fn rollouts_in_each_phase_restart_nothing_and_end_as_without_the_upgrade() {
-    let help = Command::new(released_program())
-        .args(["service", "promote", "--help"])
-        .output();
-    if !help.expect("the release runs").status.success() {
-        // Releases before 0.4.0 have no gates.
-        return;
-    }
     for is_upgraded in [false, true] {
         let mut upgrade = Upgrade::begin(&["--master-flag=--offer-timeout=10secs"]).await;
         let suppressed = upgrade.scheduler.framework.suppress(&[]).await;

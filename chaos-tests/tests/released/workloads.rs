@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use regency_chaos::invariants::check_stateful;
 use regency_chaos::stateful_history::AppKind::{self, Database, Single, Web};
@@ -13,7 +12,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_testkit::wait::until_true;
 use serde_json::{Value, json};
 
-use super::{AGENTS, MASTERS, Upgrade, released_program};
+use super::{AGENTS, MASTERS, Upgrade};
 
 /// Runs of the job for which each state of the cluster is observed.
 const OBSERVED_RUNS: usize = 3;
@@ -21,13 +20,6 @@ const OBSERVED_RUNS: usize = 3;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs an earlier release"]
 async fn an_upgrade_destroys_and_restarts_nothing_and_a_suspended_app_resumes_on_its_data() {
-    let help = Command::new(released_program())
-        .args(["pool", "--help"])
-        .output();
-    if !help.expect("the release runs").status.success() {
-        // Releases before 0.3.0 cannot have such a workload.
-        return;
-    }
     let mut site = Site::deploy().await;
     let before = site.history();
     assert_eq!(before.volumes.len(), 8, "{before:?}");
