@@ -42,8 +42,6 @@ VAGUE_NAMES = frozenset(
     )
 )
 QUESTION_WORDS = ("What", "Who", "Whom", "Whose", "Whoever", "How", "Why", "Where", "Which", "When", "Whether")
-# Copies of released code, which must not change.
-FROZEN = ("crates/clients/framework/tests/released/",)
 # In the test harnesses only items are checked, not fields, parameters and locals.
 HARNESSES = ("chaos-tests/",)
 # Public items that the SDK re-exports keep their released names.
@@ -106,7 +104,7 @@ def shared_bindings(code: str) -> Iterator[int]:
 
 def check(root: Path, files: list[str]) -> Iterator[str]:
     for file in files:
-        if not file.endswith(".rs") or file.startswith(FROZEN):
+        if not file.endswith(".rs"):
             continue
         source = (root / file).read_text(encoding="utf-8")
         if problem := name_problem("file", Path(file).stem):

@@ -124,7 +124,7 @@ pub(super) fn cluster_counts(cx: &MasterContext) -> ClusterCounts {
     let frameworks = stats.frameworks();
     ClusterCounts {
         serving_ms: cx.serving_leader().map(|leader| leader.serving_ms()),
-        agents_attached: Some(leader.map_or(0, |leader| leader.attachments.n_attached() as u64)),
+        agents_attached: leader.map_or(0, |leader| leader.attachments.n_attached() as u64),
         agents_registered: stats.agents_registered(),
         agents_unreachable: stats.agents(regency_stats::AgentState::Unreachable),
         agent_faults: stats.agent_faults().clone(),

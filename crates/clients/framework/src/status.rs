@@ -86,7 +86,7 @@ impl<'de> Deserialize<'de> for MasterStatus {
             applied_index: status.applied_index,
             committed_index: status.committed_index,
             serving_ms: status.counts.serving_ms,
-            agents_attached: status.agents_attached(),
+            agents_attached: status.counts.agents_attached,
             agents_registered: status.counts.agents_registered,
             offers_outstanding: status.counts.offers_outstanding,
             tasks_active: status.counts.tasks_active,

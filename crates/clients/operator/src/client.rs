@@ -199,8 +199,7 @@ impl OperatorClient {
             .await
     }
 
-    /// Sends a v1 operator call that writes. Masters of 0.4.0 and earlier ignore its idempotency key, and may refuse a
-    /// repetition: see `may_be_done` of [`CallError::Refused`].
+    /// Sends a v1 operator call that writes. A repetition has the same idempotency key.
     pub async fn write_call(&self, call: &Value) -> Result<(), CallError> {
         self.send_until_answered(&Method::POST, V1_PATH, Some(call))
             .await?;

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use crate::client::RETRY_TIMEOUT;
 use crate::{MembersError, OperatorClient, RequestKind};
 
-/// A master of an earlier release, which holds no request for its status.
+/// A master that holds no request for its status, as at its `--term-watches-max`.
 struct MockMaster {
     address: String,
     /// `null` while it is frozen.

@@ -297,8 +297,8 @@ impl OperatorClient {
         }
     }
 
-    /// Sends a transfer of leadership to one master only. Masters of 0.4.0 and earlier ignore its idempotency key, so a
-    /// second copy would depose the leader that the first has made.
+    /// Sends a transfer of leadership to one master only. A leader that cannot commit keeps no receipt of it, so a
+    /// second copy could depose the leader that the first has made.
     async fn attempt_transfer(
         &self,
         address: &str,

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use crate::{CallError, MembersError, OperatorClient, WriteOutcome, write_once};
 
 const LEADER: &str = r#"{"node_id": 1, "term": 2, "role": "leader", "serving": true}"#;
-const MEMBERS: &str = r#"{"node_id": 1, "leader": 1, "joint": false, "members": [], "newer": 7}"#;
+const MEMBERS: &str = r#"{"node_id": 1, "leader": 1, "joint": false, "feature_level": 25, "members": [], "newer": 7}"#;
 const OUTCOME_UNKNOWN: &str = r#"{"error": "outcome_unknown", "message": "leadership was lost"}"#;
 const UNKNOWN_MEMBER: &str = r#"{"error": "unknown_member", "message": "node 3 is no member"}"#;
 const IN_PROGRESS: &str = r#"{"error": "in_progress", "message": "another change"}"#;

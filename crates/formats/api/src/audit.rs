@@ -24,7 +24,7 @@ impl AuditQuery {
     }
 }
 
-/// The audit log as one master has it. Release 0.1.0 does not have the route.
+/// The audit log as one master has it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditLog {
     /// Changes, from the replicated state.

@@ -20,7 +20,7 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 pub struct EndpointList {
     /// The id of the cluster. A restore changes it.
     pub cluster: String,
-    /// In a complete list, the ids of the clusters that this one was restored from. Masters before 0.5.0 omit it.
+    /// In a complete list, the ids of the clusters that this one was restored from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ancestors: Option<Vec<String>>,
     /// The log index.

@@ -90,7 +90,7 @@ impl ExplainQuery {
     }
 }
 
-/// The leader's explanation. Release 0.1.0 does not have the route.
+/// The leader's explanation.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Explanation {

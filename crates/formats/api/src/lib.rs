@@ -4,9 +4,9 @@
 //!
 //! # Compatibility
 //!
-//! During an upgrade a client talks to masters of several releases. Therefore, in responses:
+//! During an upgrade a client talks to masters of two releases. Therefore, in responses:
 //!
-//! - A field that an earlier release lacks has a default, or is an `Option`.
+//! - A field that the previous release lacks has a default, or is an `Option`.
 //! - Unknown fields are ignored. An unknown value of an enum is read as its variant `Other`; sets of values that only
 //!   the master interprets are strings.
 //! - Fields are written in the order of their declaration. Keep it, and never rename or remove one.

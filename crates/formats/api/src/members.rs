@@ -29,7 +29,7 @@ pub struct Membership {
     /// Whether a change of voters is unfinished (joint consensus).
     pub joint: bool,
     /// Feature level of the cluster, which rises only when all members support the next.
-    pub feature_level: Option<u32>,
+    pub feature_level: u32,
     /// Voters and learners.
     pub members: Vec<Member>,
     /// Ids of removed members; they are never used again.
@@ -81,7 +81,7 @@ pub struct Member {
     pub feature_level_max: Option<u32>,
     /// The snapshot that is being sent to it.
     pub snapshot_sending: Option<SnapshotTransfer>,
-    /// Ids of the members that did not answer its last probe. Releases up to 0.4.0 do not report it.
+    /// Ids of the members that did not answer its last probe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreached: Option<Vec<u64>>,
     /// The zone of its `--domain`.
@@ -99,14 +99,14 @@ pub struct Health {
     /// A sentence for each thing that should be corrected, but does no harm yet.
     #[serde(default)]
     pub notes: Vec<String>,
-    /// Whether writes are committed. Release 0.1.0 does not report it.
-    pub writable: Option<bool>,
+    /// Whether writes are committed.
+    pub writable: bool,
     /// Number of voters.
     pub voters: usize,
     /// Number of those that respond.
     pub voters_alive: usize,
-    /// Number of those that also accept entries. Release 0.1.0 does not report it.
-    pub voters_writing: Option<usize>,
+    /// Number of those that also accept entries.
+    pub voters_writing: usize,
     /// Number of voters that must respond.
     #[serde(default)]
     pub quorum: usize,

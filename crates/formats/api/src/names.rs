@@ -98,7 +98,7 @@ fn match_other_task(input: &str, id: &str) -> Option<NameMatch> {
     match_whole(input, id, &[]).or(is_abbreviation.then_some(NameMatch::Abbreviation))
 }
 
-/// As [`match_task`], for commands that only read. They also take any other prefix of the id, as earlier releases did.
+/// As [`match_task`], for commands that only read. They also take any other prefix of the id.
 /// For an app or job the prefix must not end before a separator: `cache` would select `cache-prod`.
 #[must_use]
 pub fn match_task_or_prefix(input: &str, id: &str) -> Option<NameMatch> {

@@ -48,7 +48,7 @@ pub struct Status<Tls = IgnoredAny> {
     /// The timing in force.
     #[serde(default)]
     pub timing: Timing,
-    /// Whether writes are committed, as far as this master knows. Release 0.1.0 does not report it.
+    /// Whether writes are committed, as far as this master knows.
     #[serde(default)]
     pub writable: bool,
     /// The reason if they are not.
@@ -103,12 +103,6 @@ impl<Tls> Status<Tls> {
     #[must_use]
     pub fn leads(&self) -> bool {
         self.role == Role::Leader && self.serving
-    }
-
-    /// Number of agents that are connected to it.
-    #[must_use]
-    pub fn agents_attached(&self) -> u64 {
-        self.counts.agents_attached.unwrap_or_default()
     }
 }
 
@@ -167,8 +161,8 @@ pub struct Timing {
 pub struct ClusterCounts {
     /// On the leader: for how long it has served.
     pub serving_ms: Option<u64>,
-    /// Connected agents. `None` only if all counts are missing, as in the health report of release 0.1.0.
-    pub agents_attached: Option<u64>,
+    /// Connected agents.
+    pub agents_attached: u64,
     /// Agents that belong to the cluster.
     pub agents_registered: u64,
     /// Agents that are marked unreachable.
@@ -251,7 +245,7 @@ pub struct MemberSummary {
     pub feature_level_max: Option<u32>,
 }
 
-/// TLS and access control of one master. Release 0.1.0 reports none.
+/// TLS and access control of one master.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(bound = "Tls: Default + JsonSchema")]

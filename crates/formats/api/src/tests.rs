@@ -1,4 +1,4 @@
-//! Tests of the JSON forms: exact output, responses of release 0.1.0, and values of later releases.
+//! Tests of the JSON forms: exact output, and values of later releases.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -77,38 +77,6 @@ fn other_responses_keep_their_field_order_and_omissions() {
         r#"{"summary": "s", "offers": [{"role": "r", "offered": false, "rule": "x", "summary": "s", "advice": "",
         "nearest_agent": {"id": "S0", "hostname": "h", "short_of": [{"resource": "mem", "has": 1.0, "needs": 2.5}]},
         "agents": 0, "or": [{"rule": "y", "text": "t"}]}], "details": []}"#,
-    );
-}
-
-#[test]
-fn responses_of_the_first_release_are_read() {
-    let status = json!({"node_id": 1, "cluster_id": "c", "incarnation": "i", "process": "p", "version": "0.1.0",
-        "wall_ms": 9, "term": 2, "role": "leader", "leader": {"id": 1, "http": "h", "agent": "a"}, "serving": true,
-        "applied_index": 7, "committed_index": 7, "last_log_index": 7, "snapshot_index": null, "last_quorum_ack_ms": 1,
-        "last_leader_contact_ms": null, "serving_ms": 5, "agents_attached": 2, "agents_registered": 2,
-        "frameworks_connected": 0, "frameworks": 0, "offers_outstanding": 0, "tasks_active": 0, "tasks_unreachable": 0,
-        "updates_unacknowledged": 0, "state_hash": null, "feature_level": 1, "feature_level_max": 1,
-        "disk": {"level": "enough", "free_bytes": 9, "reserve_bytes": 1, "missing_bytes": 0},
-        "snapshot_receiving": null, "halted": null, "members": []});
-    let status: Status = serde_json::from_value(status).unwrap();
-    assert!(status.leads() && status.history.leader_changes.is_empty());
-    assert_eq!(
-        (status.agents_attached(), status.security.authorization),
-        (2, None)
-    );
-
-    let health = json!({"healthy": true, "problems": [], "voters": 1, "voters_alive": 1, "quorum": 1,
-        "failure_tolerance": 0, "failure_tolerance_at_best": 0, "lag_entries_max": 9, "cluster_id": "c", "node_id": 1,
-        "term": 2, "leader": 1, "membership_index": 1, "joint": false, "feature_level": 1, "members": [],
-        "former_ids": []});
-    let health: Health = serde_json::from_value(health).unwrap();
-    assert_eq!(
-        (
-            health.writable,
-            health.voters_writing,
-            health.counts.agents_attached
-        ),
-        (None, None, None)
     );
 }
 

@@ -23,7 +23,7 @@ pub struct AgentUsage {
     pub total: Consumption,
     /// The tasks. Those of a custom executor are measured together, under its id.
     pub tasks: Vec<TaskUsage>,
-    /// Its whole machine; absent for an agent of an earlier release.
+    /// Its whole machine; absent if the agent did not report it.
     pub machine: Option<MachineUsage>,
     /// The reason why it was not measured.
     pub error: Option<String>,

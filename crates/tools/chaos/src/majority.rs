@@ -1,7 +1,7 @@
 //! The model of liveness: whether the faults in force leave a *sound majority*, with which writes must succeed (I16).
 //!
 //! A sound majority is more than half of the masters, each of which can store entries and exchange them with each of
-//! the others. A fault is *grey* if it leaves a master half working.
+//! the others.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -33,47 +33,31 @@ impl Impairment {
     }
 }
 
-/// The masters that vote.
-#[derive(Debug, Clone)]
-pub(crate) struct Voters {
-    pub(crate) ids: Vec<u64>,
-    /// Whether one of them runs an earlier release.
-    pub(crate) has_old_master: bool,
-}
-
 /// The expectation of writes under a set of impairments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Liveness {
     /// Writes must succeed. These masters are one of the sound majorities.
     SoundMajority(Vec<u64>),
     NoSoundMajority,
-    /// Earlier releases replace only leaders that are absent.
-    GreyFaultWithOldMaster,
     /// The cluster may commit without clients seeing it in time.
     ClientsImpeded,
 }
 
 impl Liveness {
-    /// Decides it for these impairments together.
-    pub(crate) fn under(voters: &Voters, impairments: &[Impairment]) -> Self {
+    /// Decides it for the ids of the masters that vote, under these impairments together.
+    pub(crate) fn under(voters: &[u64], impairments: &[Impairment]) -> Self {
         let impedes_clients =
             |it: &Impairment| matches!(it, Impairment::Overload | Impairment::NoConnections(_));
         if impairments.iter().any(impedes_clients) {
             return Self::ClientsImpeded;
         }
         let impaired: BTreeSet<u64> = impairments.iter().filter_map(|it| it.master()).collect();
-        let mut sound = voters.ids.clone();
+        let mut sound = voters.to_vec();
         sound.retain(|id| !impaired.contains(id));
         let is_lost = |from, to| impairments.contains(&Impairment::LostLink { from, to });
         let are_linked = |a, b| !is_lost(a, b) && !is_lost(b, a);
-        let Some(majority) = find_clique(&sound, voters.ids.len() / 2 + 1, &are_linked) else {
-            return Self::NoSoundMajority;
-        };
-        let is_grey = |it: &Impairment| !matches!(it, Impairment::Absent(_));
-        if voters.has_old_master && impairments.iter().any(is_grey) {
-            return Self::GreyFaultWithOldMaster;
-        }
-        Self::SoundMajority(majority)
+        find_clique(&sound, voters.len() / 2 + 1, &are_linked)
+            .map_or(Self::NoSoundMajority, Self::SoundMajority)
     }
 
     pub(crate) fn promises_writes(&self) -> bool {
@@ -86,9 +70,6 @@ impl fmt::Display for Liveness {
         match self {
             Self::SoundMajority(ids) => write!(f, "masters {ids:?} are a sound majority"),
             Self::NoSoundMajority => f.write_str("no sound majority is left"),
-            Self::GreyFaultWithOldMaster => {
-                f.write_str("masters of an earlier release need not write during it")
-            }
             Self::ClientsImpeded => f.write_str("writes may be late"),
         }
     }
@@ -117,44 +98,32 @@ mod tests {
     use super::Impairment::*;
     use super::*;
 
-    fn liveness(n_masters: u64, has_old_master: bool, impairments: &[Impairment]) -> Liveness {
-        let voters = Voters {
-            ids: (1..=n_masters).collect(),
-            has_old_master,
-        };
-        Liveness::under(&voters, impairments)
+    fn liveness(n_masters: u64, impairments: &[Impairment]) -> Liveness {
+        Liveness::under(&Vec::from_iter(1..=n_masters), impairments)
     }
 
     #[test]
     fn faults_that_each_leave_a_majority_may_leave_none_together() {
         let mut impairments = vec![Absent(1), Unsound(2), SilentNameServers];
         let expected = Liveness::SoundMajority(vec![3, 4, 5]);
-        assert_eq!(liveness(5, false, &impairments), expected);
+        assert_eq!(liveness(5, &impairments), expected);
         impairments.push(LostLink { from: 2, to: 3 });
-        assert_eq!(liveness(5, false, &impairments), expected);
+        assert_eq!(liveness(5, &impairments), expected);
         impairments.push(LostLink { from: 5, to: 3 });
-        assert_eq!(liveness(5, false, &impairments), Liveness::NoSoundMajority);
+        assert_eq!(liveness(5, &impairments), Liveness::NoSoundMajority);
     }
 
     #[test]
     fn half_of_the_masters_is_no_majority() {
-        assert!(!liveness(1, false, &[Absent(1)]).promises_writes());
-        assert!(!liveness(4, false, &[Absent(1), Absent(2)]).promises_writes());
-        assert!(liveness(4, false, &[Absent(1), Unsound(1)]).promises_writes());
-    }
-
-    #[test]
-    fn old_masters_must_write_only_beside_absent_ones() {
-        assert!(liveness(5, true, &[Absent(1), Absent(2)]).promises_writes());
-        for grey in [Unsound(1), LostLink { from: 1, to: 2 }, SilentNameServers] {
-            assert_eq!(liveness(5, true, &[grey]), Liveness::GreyFaultWithOldMaster);
-        }
+        assert!(!liveness(1, &[Absent(1)]).promises_writes());
+        assert!(!liveness(4, &[Absent(1), Absent(2)]).promises_writes());
+        assert!(liveness(4, &[Absent(1), Unsound(1)]).promises_writes());
     }
 
     #[test]
     fn nothing_is_promised_to_clients_that_are_impeded() {
         for impairment in [Overload, NoConnections(1)] {
-            assert_eq!(liveness(5, false, &[impairment]), Liveness::ClientsImpeded);
+            assert_eq!(liveness(5, &[impairment]), Liveness::ClientsImpeded);
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::majority::{Impairment, Liveness, Voters};
+use crate::majority::{Impairment, Liveness};
 use crate::scenario::Nemesis;
 
 /// The time from the beginning or end of a fault until the next one.
@@ -53,7 +53,7 @@ impl FaultStack {
     pub(crate) fn begin(
         &mut self,
         at_us: u64,
-        voters: &Voters,
+        voters: &[u64],
         description: &str,
         impairments: Vec<Impairment>,
     ) -> Option<FaultPhase> {
@@ -67,7 +67,7 @@ impl FaultStack {
     }
 
     /// Ends the current fault. No phase starts if it never began.
-    pub(crate) fn pop(&mut self, at_us: u64, voters: &Voters) -> Option<FaultPhase> {
+    pub(crate) fn pop(&mut self, at_us: u64, voters: &[u64]) -> Option<FaultPhase> {
         let fault = self.faults.pop().filter(|it| it.impairments.is_some())?;
         Some(self.start_phase(at_us, voters, fault.step, fault.nemesis, "ends"))
     }
@@ -75,7 +75,7 @@ impl FaultStack {
     fn start_phase(
         &mut self,
         at_us: u64,
-        voters: &Voters,
+        voters: &[u64],
         step: usize,
         nemesis: Nemesis,
         change: &str,
@@ -140,21 +140,16 @@ mod tests {
     use super::*;
     use crate::majority::Impairment::{Absent, SilentNameServers};
 
-    fn three() -> Voters {
-        Voters {
-            ids: vec![1, 2, 3],
-            has_old_master: false,
-        }
-    }
+    const VOTERS: [u64; 3] = [1, 2, 3];
 
     fn begin(stack: &mut FaultStack, at_us: u64, impairment: Impairment) -> Option<u64> {
         stack.push(0, Nemesis::AnyKill);
-        let phase = stack.begin(at_us, &three(), "", vec![impairment]);
+        let phase = stack.begin(at_us, &VOTERS, "", vec![impairment]);
         phase.expect("a phase").promised_since_us
     }
 
     fn end(stack: &mut FaultStack, at_us: u64) -> Option<u64> {
-        let phase = stack.pop(at_us, &three());
+        let phase = stack.pop(at_us, &VOTERS);
         phase.expect("a phase").promised_since_us
     }
 
@@ -167,7 +162,7 @@ mod tests {
         assert_eq!(end(stack, 30), Some(30));
         assert_eq!(end(stack, 40), Some(30), "an end gives no more time");
         stack.push(1, Nemesis::LeaderKill);
-        assert_eq!(stack.pop(50, &three()), None, "it found no leader");
+        assert_eq!(stack.pop(50, &VOTERS), None, "it found no leader");
         assert_eq!(stack.promised_since_us(), Some(30));
         assert_eq!(begin(stack, 60, Absent(1)), Some(60));
     }

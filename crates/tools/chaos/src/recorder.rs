@@ -13,7 +13,6 @@ use regency_client::Http;
 use crate::driver::{Kind, Member, ProcessExit};
 use crate::finding::Finding;
 use crate::history::{FrameworkEvent, FrameworkEventKind, History, Operation, OperationOutcome};
-use crate::majority::Voters;
 use crate::shell::CommandFailure;
 
 /// Collects the observations of all clients and faults of a run.
@@ -104,12 +103,8 @@ impl Recorder {
         self.lock_masters().clone()
     }
 
-    pub(crate) fn voters(&self) -> Voters {
-        let masters = self.lock_masters();
-        Voters {
-            ids: masters.keys().copied().collect(),
-            has_old_master: masters.values().any(|master| master.old),
-        }
+    pub(crate) fn voters(&self) -> Vec<u64> {
+        self.lock_masters().keys().copied().collect()
     }
 
     /// The HTTP addresses of the known masters.

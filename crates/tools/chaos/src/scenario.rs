@@ -96,10 +96,7 @@ pub struct Scenario {
     #[serde(default = "default_between")]
     pub between: DurationRange,
     /// Maximum number of faults in force at the same time.
-    #[serde(
-        default = "default_overlap",
-        skip_serializing_if = "is_default_overlap"
-    )]
+    #[serde(default = "default_overlap")]
     pub overlap: usize,
     /// Time limit for the recovery after the last fault.
     #[serde(default = "default_heal_within", with = "duration_text")]
@@ -251,11 +248,6 @@ fn default_agents() -> u16 {
 
 fn default_overlap() -> usize {
     1
-}
-
-/// Earlier releases refuse unknown fields, and can replay a report without this one.
-fn is_default_overlap(overlap: &usize) -> bool {
-    *overlap == default_overlap()
 }
 
 fn default_weight() -> u32 {

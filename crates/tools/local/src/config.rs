@@ -33,9 +33,9 @@ pub struct Config {
     /// Whether the masters can scale agent groups. They then get the program that they call to create and destroy
     /// machines, in a version that starts agents on this machine.
     pub agent_groups: bool,
-    /// Whether the masters get a key for secrets, and with TLS that of the agents' CA. Earlier releases lack these flags.
+    /// Whether the masters get a key for secrets, and with TLS that of the agents' CA.
     pub has_keys: bool,
-    /// Whether to run `regency discovery`, which earlier releases lack. It listens on the two ports that a ninth and a
+    /// Whether to run `regency discovery`. It listens on the two ports that a ninth and a
     /// tenth master would use for HTTP, so a cluster of that size must run without it.
     pub has_discovery: bool,
     /// Format of the members' logs.

@@ -20,8 +20,7 @@ const PAUSE: Duration = Duration::from_millis(3);
 pub struct Failover {
     /// Number of the master that was killed or frozen.
     pub killed: u16,
-    /// Whether it was frozen. Releases before 0.4.0 do not print it.
-    #[serde(default)]
+    /// Whether it was frozen.
     pub frozen: bool,
     /// The new leader.
     pub leader: Option<u64>,

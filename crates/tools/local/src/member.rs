@@ -68,8 +68,7 @@ pub struct MemberInfo {
     pub id: u64,
     /// `host:port` for clients.
     pub http: String,
-    /// Whether it requires TLS there. Release 0.1.0 does not print it.
-    #[serde(default)]
+    /// Whether it requires TLS there.
     pub tls: bool,
     /// Masters only: `host:port` for agents.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -21,7 +21,7 @@ use crate::cluster::ClusterInfo;
 use crate::event::Event;
 use crate::member::MemberKind;
 
-/// The variable of `regency local --discovery`. Releases without that flag ignore it.
+/// The variable of `regency local --discovery`.
 pub const DISCOVERY_VARIABLE: &str = "REGENCY_LOCAL_DISCOVERY";
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -149,9 +149,8 @@ mod tests {
 
     use super::*;
 
-    /// A first line as release 0.1.0 prints it, without `tls`.
     const ANNOUNCEMENT: &str = concat!(
-        r#"{"masters":[{"id":1,"http":"h:1","pid":7,"dir":"/d/m","log":"/d/m.log","argv":["x"]}],"#,
+        r#"{"masters":[{"id":1,"http":"h:1","tls":false,"pid":7,"dir":"/d/m","log":"/d/m.log","argv":["x"]}],"#,
         r#""agents":[],"dir":"/d"}"#
     );
     const STARTED: &str = r#"{"at_ms":5,"event":"started","kind":"master","id":1,"pid":8}"#;

@@ -72,10 +72,10 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
         healthy: problems.is_empty(),
         problems,
         notes,
-        writable: Some(cx.consensus.write_outage().is_none()),
+        writable: cx.consensus.write_outage().is_none(),
         voters: health.voters,
         voters_alive: health.voters_alive,
-        voters_writing: Some(health.voters_writing),
+        voters_writing: health.voters_writing,
         quorum: health.quorum,
         failure_tolerance: health.tolerates,
         failure_tolerance_at_best: health.tolerates_at_best,
@@ -415,7 +415,7 @@ fn to_membership(cx: &MasterContext, members: Members, health: &[MemberHealth]) 
         leader: leader.map(|node| node.0),
         membership_index: members.index,
         joint: members.joint,
-        feature_level: Some(cx.consensus.feature_level()),
+        feature_level: cx.consensus.feature_level(),
         members: members
             .members
             .into_iter()

@@ -21,7 +21,7 @@ use super::{ClusterView, Leader, MEMBERS_MAX, Probe};
 pub const WATCH_DELAY: Duration = Duration::from_millis(100);
 /// Masters hold a request for 20 seconds.
 const POLL_TIMEOUT: Duration = Duration::from_secs(25);
-/// The poll interval for a master that is down or does not hold requests: one of an earlier release, or at its limit.
+/// The poll interval for a master that is down or is at its limit of held requests.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The poll interval for a server that responds without a status of this cluster.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(2);

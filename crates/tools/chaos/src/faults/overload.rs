@@ -101,7 +101,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             let statuses = self.statuses().await;
             let n_masters_in_term = |term| statuses.iter().filter(|it| it.term == term).count();
             if let Some(leader) = leader(&statuses)
-                && leader.agents_attached() >= n_agents
+                && leader.counts.agents_attached >= n_agents
                 && n_masters_in_term(leader.term) == masters.len()
                 && let Some(master) = masters.get(&leader.node_id)
                 && let Ok(answer) = self.http.get(&master.http, "/slaves", ANSWER_TIMEOUT).await

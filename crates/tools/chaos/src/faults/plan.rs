@@ -200,7 +200,7 @@ impl Candidates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::majority::{Liveness, Voters};
+    use crate::majority::Liveness;
 
     fn candidates(n_masters: u64) -> Candidates {
         Candidates {
@@ -212,10 +212,7 @@ mod tests {
 
     #[test]
     fn a_ring_and_a_star_of_five_masters_leave_no_sound_majority() {
-        let voters = Voters {
-            ids: (1..=5).collect(),
-            has_old_master: false,
-        };
+        let voters = [1, 2, 3, 4, 5];
         for (nemesis, n_directions, promises_writes) in [
             (Nemesis::PartitionAsymmetric, 1, true),
             (Nemesis::HalfOpen, 2, true),

@@ -253,7 +253,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             let statuses = self.statuses().await;
             let leader = crate::status::leader(&statuses);
             let are_all_connected = leader.is_some_and(|leader| {
-                leader.agents_attached() >= n_agents
+                leader.counts.agents_attached >= n_agents
                     && statuses.len() == n_masters
                     && statuses.iter().all(|status| status.term == leader.term)
             });

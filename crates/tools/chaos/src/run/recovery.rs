@@ -123,10 +123,10 @@ fn has_only_young_updates(metrics: &str) -> bool {
 /// Describes the agents and masters that have not caught up with the leader.
 fn problems_under_leader(leader: &Status, statuses: &[Status], n_agents: u64) -> Vec<String> {
     let mut problems = Vec::new();
-    if leader.agents_attached() < n_agents {
+    if leader.counts.agents_attached < n_agents {
         problems.push(format!(
             "{} of {n_agents} agents connected",
-            leader.agents_attached()
+            leader.counts.agents_attached
         ));
     }
     for status in statuses {

@@ -167,11 +167,6 @@ mod tests {
             takeover_suffix(&history(&change()), 8),
             ", since 2026-11-20T06:28:51Z"
         );
-        assert_eq!(
-            takeover_suffix(&LeaderHistory::default(), 0),
-            "",
-            "an older master"
-        );
     }
 
     #[test]

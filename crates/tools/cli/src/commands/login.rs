@@ -123,10 +123,6 @@ async fn call<T: DeserializeOwned>(
         Ok(response) => T::deserialize(response)
             .ok()
             .context("unexpected response to a login"),
-        // Earlier masters want credentials before they say that the route is unknown.
-        Err(failure) if lacks_route(&failure) => bail!(
-            "the masters have no logins, which need feature level 23; upgrade them ({failure})"
-        ),
         Err(failure) => {
             let error = readable_error(failure, &Value::Null);
             let is_ambiguous = error.to_string().ends_with("choose one");
@@ -136,14 +132,6 @@ async fn call<T: DeserializeOwned>(
                 error
             })
         }
-    }
-}
-
-fn lacks_route(failure: &CallError) -> bool {
-    match failure {
-        CallError::UnexpectedResponse(_) => true,
-        CallError::Denied(denied) => denied.is_unauthenticated(),
-        _ => false,
     }
 }
 

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use regency_api::members::{Health, Member};
 use regency_api::problems::{Problem, ProblemArea, ProblemReport};
 use regency_api::status::{Status, Timing};
-use regency_operator::{CallError, MembersError, OperatorClient, Parsed, master_status};
+use regency_operator::{MembersError, OperatorClient, Parsed, master_status};
 use regency_runtime::{Clock as _, SystemClock};
 use serde_json::Value;
 
@@ -57,8 +57,6 @@ async fn show(common: QueryFlags) -> anyhow::Result<ExitCode> {
         tokio::join!(security::collect(&operator, members), operator.problems());
     let (problems, problems_json) = match problems {
         Ok(problems) => (problems.body, problems.json),
-        // A leader of an earlier release has no list of problems.
-        Err(CallError::UnexpectedResponse(_)) => (ProblemReport::default(), Value::Null),
         Err(failure) => {
             health.notes.push(format!(
                 "problems of agents and services are not known: {failure}"
@@ -145,13 +143,7 @@ fn leaderless_text(voters: &[Member], statuses: &[Option<Status>]) -> String {
 
 /// The slowness, if any, that may keep a responding master from winning an election.
 fn slowness(id: u64, timing: &Timing) -> Option<String> {
-    // The cause for which the master has lengthened its wait for votes. Masters of earlier releases report every
-    // cause in `stretched_by`.
-    let stretched_by = timing
-        .votes_stretched_by
-        .as_deref()
-        .or(timing.stretched_by.as_deref());
-    let cause = match stretched_by? {
+    let cause = match timing.votes_stretched_by.as_deref()? {
         "slow_disk" => "its log is synced slowly; check its disk",
         "late_wake_ups" => "it runs late; check its processors",
         _ => return None,
@@ -160,10 +152,10 @@ fn slowness(id: u64, timing: &Timing) -> Option<String> {
 }
 
 fn text(health: &Health, security: Vec<[String; 2]>, report: &ProblemReport) -> String {
-    // Release 0.1.0 does not report `writable`.
-    let writes = match health.writable {
-        Some(false) => NOT_COMMITTED,
-        _ => "committed",
+    let writes = if health.writable {
+        "committed"
+    } else {
+        NOT_COMMITTED
     };
     let mut rows = vec![
         ["writes".to_owned(), writes.to_owned()],
@@ -207,12 +199,10 @@ fn text(health: &Health, security: Vec<[String; 2]>, report: &ProblemReport) -> 
     }
 }
 
-/// The rows of agents, frameworks and tasks. Release 0.1.0 does not report their counts.
+/// The rows of agents, frameworks and tasks.
 fn count_rows(health: &Health) -> Vec<[String; 2]> {
     let counts = &health.counts;
-    let Some(attached) = counts.agents_attached else {
-        return Vec::new();
-    };
+    let attached = counts.agents_attached;
     let away = counts.agents_registered.saturating_sub(attached);
     let mut agents = count_pair(attached, "attached", away, "away");
     if counts.agents_unreachable > 0 {
@@ -246,14 +236,6 @@ fn problem_texts(health: &Health, report: &ProblemReport, has_security_rows: boo
         let has_own_row = has_security_rows && is_among_security_rows(problem);
         if !has_own_row {
             texts.push(format!("{} [runbook {}]", problem.message, problem.runbook));
-        }
-    }
-    // A leader of an earlier release has no report, and only counts the faults of agents.
-    if report.problems.is_empty() {
-        for (fault, n_agents) in &health.counts.agent_faults {
-            texts.push(format!(
-                "agents that take no new tasks because of {fault}: {n_agents}; see 'regency agents list'"
-            ));
         }
     }
     texts
@@ -322,7 +304,7 @@ mod tests {
             slowness(
                 2,
                 &Timing {
-                    stretched_by: Some(cause.to_owned()),
+                    votes_stretched_by: Some(cause.to_owned()),
                     ..Timing::default()
                 },
             )
@@ -340,7 +322,7 @@ mod tests {
         };
         let answer = json!({"healthy": false, "problems": ["node 3 does not answer; restart it"],
             "voters": 3, "voters_alive": 2, "failure_tolerance": 0, "failure_tolerance_at_best": 1,
-            "writable": true, "serving_ms": 61_500, "agents_attached": 4, "agents_registered": 5,
+            "writable": true, "voters_writing": 2, "feature_level": 25, "serving_ms": 61_500, "agents_attached": 4, "agents_registered": 5,
             "frameworks_connected": 1, "frameworks": 1, "tasks_active": 7, "tasks_unreachable": 2,
             "node_id": 2, "leader": 2, "joint": false, "members": [member(1), member(2), member(3)]});
         let health = serde_json::from_value(answer).expect("a health");

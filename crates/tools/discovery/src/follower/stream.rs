@@ -31,9 +31,7 @@ pub(super) enum StreamError {
     Request(#[from] RequestError),
     #[error("{0}; check --tls-ca, the certificate or credentials, and the ACL view_endpoints")]
     Denied(Denial),
-    #[error(
-        "it has no {ENDPOINTS} (404); upgrade it, or check that --masters has the HTTP ports of masters"
-    )]
+    #[error("it has no {ENDPOINTS} (404); check that --masters has the HTTP ports of masters")]
     Unsupported,
     #[error("it has no leader, is overloaded, or waits for its agents after a restore (503)")]
     Unavailable,

@@ -35,7 +35,7 @@ pub(super) struct Items {
 pub(super) struct Envelope {
     cluster: String,
     #[serde(default)]
-    ancestors: Option<Vec<String>>,
+    ancestors: Vec<String>,
     index: u64,
     complete: bool,
     #[serde(default)]
@@ -72,11 +72,9 @@ pub(crate) enum UpdateError {
 }
 
 impl ListUpdate {
-    /// Whether it certainly comes from a cluster that neither is `cluster` nor was restored from it.
+    /// Whether it comes from a cluster that neither is `cluster` nor was restored from it.
     pub(crate) fn is_foreign_to(&self, cluster: &str) -> bool {
-        let ancestors = self.envelope.ancestors.as_ref();
-        self.envelope.cluster != cluster
-            && ancestors.is_some_and(|all| all.iter().all(|it| it != cluster))
+        self.envelope.cluster != cluster && self.envelope.ancestors.iter().all(|it| it != cluster)
     }
 
     /// Refuses a list of changes. The first line of a stream and a saved list must be complete.

@@ -16,7 +16,7 @@ async fn without_a_list_queries_fail_and_health_has_the_reason() {
     let mut large = list(1);
     large.endpoints.push(endpoint(&"x".repeat(1024), 1));
     for (response, reason) in [
-        (Err(StatusCode::NOT_FOUND), "upgrade it"),
+        (Err(StatusCode::NOT_FOUND), "check that --masters"),
         (Err(StatusCode::UNAUTHORIZED), "401"),
         (Err(StatusCode::FORBIDDEN), "view_endpoints"),
         (Ok(heartbeat(1)), "without a complete list"),
@@ -68,7 +68,6 @@ async fn another_cluster_is_followed_only_after_a_restore_or_with_the_local_agen
     let remote_agent = host(HostKind::Agent, "b-S1", "there", "192.0.2.1");
     for (ancestors, agent) in [
         (Some(vec![own.clone()]), remote_agent.clone()),
-        (None, remote_agent.clone()),
         (Some(Vec::new()), local_agent),
     ] {
         let dir = tempdir().unwrap();

@@ -10,7 +10,7 @@ use anyhow::ensure;
 use http::Method;
 use regency_api::routes::DRAINS;
 use regency_api::scaling::{DrainList, DrainRequest, DrainStatus};
-use regency_operator::{CallError, OperatorClient};
+use regency_operator::OperatorClient;
 use regency_telemetry::printable;
 use serde_json::json;
 
@@ -20,11 +20,8 @@ use crate::commands::request::{path_below, send};
 
 /// The gentle drains of all agents.
 pub(super) async fn list(operator: &OperatorClient) -> anyhow::Result<Vec<DrainStatus>> {
-    match operator.request(&Method::GET, DRAINS, None).await {
-        // Masters of an earlier release have none.
-        Err(CallError::UnexpectedResponse(_)) => Ok(Vec::new()),
-        response => Ok(serde_json::from_value::<DrainList>(response?)?.drains),
-    }
+    let list: DrainList = send(operator, Method::GET, DRAINS, None).await?;
+    Ok(list.drains)
 }
 
 /// The state of a drain, for the list of agents.

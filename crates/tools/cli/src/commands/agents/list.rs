@@ -14,7 +14,7 @@ use regency_wire::v1::master::response::get_agents::Agent;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{agent_id, fetch_prometheus_targets, gentle_drain};
+use super::{agent_id, gentle_drain};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
 use crate::commands::request::get_agents;
@@ -46,7 +46,7 @@ pub(super) async fn show(common: &QueryFlags, layout: LayoutFlags) -> anyhow::Re
     if common.json && !layout.wide {
         return print(&agents.json);
     }
-    let targets = fetch_prometheus_targets(&client).await?;
+    let targets = client.targets().await?;
     let rows = rows(
         &agents.body,
         &targets,

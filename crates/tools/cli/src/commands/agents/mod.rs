@@ -13,7 +13,6 @@ use anyhow::Context as _;
 use clap::Subcommand;
 use regency_api::names;
 use regency_api::routes::VOLUMES;
-use regency_api::targets::Target;
 use regency_api::volumes::{Volume, VolumeList};
 use regency_operator::{CallError, OperatorClient, Parsed};
 use regency_telemetry::printable;
@@ -203,22 +202,12 @@ async fn with_drain_timeout(
     })?
 }
 
-/// The targets that the masters list for Prometheus. They include faults, and the unreachable agents, which GET_AGENTS
-/// omits as it does in Mesos.
-async fn fetch_prometheus_targets(operator: &OperatorClient) -> Result<Vec<Target>, CallError> {
-    match operator.targets().await {
-        // A master of the first release does not list them.
-        Err(CallError::UnexpectedResponse(_)) => Ok(Vec::new()),
-        targets => targets,
-    }
-}
-
 impl AgentArgs {
     /// Replaces a host name by the id of its agent. Anything else is left to the masters.
     async fn connect_and_resolve_id(&mut self) -> anyhow::Result<OperatorClient> {
         let operator = self.common.masters.client()?;
         // A caller who may change agents need not be allowed to list them.
-        let targets = match fetch_prometheus_targets(&operator).await {
+        let targets = match operator.targets().await {
             Err(CallError::Denied(_) | CallError::Refused { .. }) => Vec::new(),
             other => other?,
         };
@@ -244,8 +233,7 @@ impl AgentArgs {
     /// The volumes of apps on the agent, as far as the caller can list them.
     async fn volumes(&mut self) -> anyhow::Result<Vec<Volume>> {
         let mut list = match self.connect_and_resolve_id().await?.get(VOLUMES).await {
-            // Masters before 0.4.0 lack the route.
-            Err(CallError::UnexpectedResponse(_) | CallError::Denied(_)) => VolumeList::default(),
+            Err(CallError::Denied(_)) => VolumeList::default(),
             response => serde_json::from_value(response?)?,
         };
         list.volumes
@@ -292,14 +280,7 @@ impl AgentArgs {
     /// Sends the operator call `name` for this agent, and prints `outcome`.
     async fn send_call_and_print(mut self, name: &str, outcome: &str) -> anyhow::Result<()> {
         let operator = self.connect_and_resolve_id().await?;
-        match operator.write_call(&self.build_call(name)).await {
-            // REACTIVATE_AGENT alone is refused when repeated. If the agent is active, an earlier attempt whose
-            // response was lost has carried it out.
-            Err(CallError::Refused {
-                may_be_done: true, ..
-            }) if name == "REACTIVATE_AGENT" && self.is_active(&operator).await? => {}
-            other => other?,
-        }
+        operator.write_call(&self.build_call(name)).await?;
         self.print_result(&operator, outcome).await
     }
 
@@ -316,14 +297,7 @@ impl AgentArgs {
             call["drain_agent"]["max_grace_period"] =
                 json!({"seconds": grace.as_secs(), "nanos": grace.subsec_nanos()});
         }
-        match operator.write_call(&call).await {
-            // An attempt whose answer was lost has drained and removed the agent.
-            Err(CallError::Refused {
-                may_be_done: true, ..
-            }) if mark_gone && self.is_removed(operator).await? => {}
-            other => other?,
-        }
-        Ok(())
+        Ok(operator.write_call(&call).await?)
     }
 
     /// The agent as the master shows it; `None` if it is not listed.
@@ -340,17 +314,6 @@ impl AgentArgs {
             body: response.body.swap_remove(index),
             json: response.json["get_agents"]["agents"][index].take(),
         }))
-    }
-
-    async fn is_removed(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
-        let has_id = |target: &Target| target.labels.agent_id.as_ref() == Some(&self.agent);
-        Ok(self.fetch_agent(operator).await?.is_none()
-            && !fetch_prometheus_targets(operator).await?.iter().any(has_id))
-    }
-
-    async fn is_active(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
-        let agent = self.fetch_agent(operator).await?;
-        Ok(agent.is_some_and(|agent| !agent.body.deactivated()))
     }
 
     /// Waits until the agent is drained or gone.

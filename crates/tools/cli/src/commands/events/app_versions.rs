@@ -63,10 +63,8 @@ pub(super) async fn recent_app_events(
 
 async fn read_history(client: &OperatorClient, app: &str) -> anyhow::Result<VersionList> {
     match client.get(&format!("{VERSIONS}{app}")).await {
-        // The app was removed in the meantime, or the masters are of an earlier release.
-        Err(CallError::Refused { .. } | CallError::UnexpectedResponse(_)) => {
-            Ok(VersionList::default())
-        }
+        // The app was removed in the meantime.
+        Err(CallError::Refused { .. }) => Ok(VersionList::default()),
         response => Ok(serde_json::from_value(response?)?),
     }
 }

@@ -67,13 +67,8 @@ impl JobClient {
     pub(super) async fn list(&self, application: Option<&str>) -> anyhow::Result<JobList> {
         let query = application
             .map(|it| format!("application={}", utf8_percent_encode(it, NON_ALPHANUMERIC)));
-        let mut list: JobList = self
-            .send(Method::GET, &[], &query.unwrap_or_default(), None)
-            .await?;
-        // Earlier masters ignore the parameter.
-        list.jobs
-            .retain(|job| application.is_none() || job.application.as_deref() == application);
-        Ok(list)
+        self.send(Method::GET, &[], &query.unwrap_or_default(), None)
+            .await
     }
 
     pub(super) async fn prune(

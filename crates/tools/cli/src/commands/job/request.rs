@@ -48,13 +48,7 @@ impl JobRequest {
         masters: &ClusterFlags,
         mut query: String,
     ) -> anyhow::Result<Applied> {
-        // Earlier masters would warn of the parameter.
-        if self.takes_over
-            && self
-                .definitions()
-                .iter()
-                .any(|job| job["application"].is_string())
-        {
+        if self.takes_over {
             query += "&force=true";
         }
         let api = JobClient::connect(masters).await?;
@@ -68,10 +62,6 @@ impl JobRequest {
             .send_with(masters, "dryRun=true&plan=true".to_owned())
             .await?;
         self.print_schedules_and_warnings(&applied)?;
-        anyhow::ensure!(
-            !applied.plan.is_empty() || applied.jobs.iter().all(|it| it.change == "unchanged"),
-            "the leader makes no plans; upgrade the masters"
-        );
         Ok(applied.plan)
     }
 

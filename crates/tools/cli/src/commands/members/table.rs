@@ -51,7 +51,7 @@ pub(super) fn members(members: &Membership) -> String {
     }
     text.extend(link_lines(members));
     text.extend(zone_lines(members));
-    text.extend(feature_level_lines(members));
+    text.push_str(&feature_level_lines(members));
     match members.leader {
         Some(leader) if leader == members.node_id => {}
         Some(leader) => text.push_str(&format!(
@@ -92,7 +92,7 @@ pub(super) fn health_summary(health: &Health) -> String {
             ));
         }
     }
-    let writing = health.voters_writing.unwrap_or(health.voters_alive);
+    let writing = health.voters_writing;
     let writers = if writing == health.voters_alive {
         String::new()
     } else {
@@ -138,8 +138,8 @@ fn zone_lines(members: &Membership) -> impl Iterator<Item = String> {
 }
 
 /// The feature level, and what each member runs and supports.
-fn feature_level_lines(members: &Membership) -> Option<String> {
-    let mut text = format!("\nfeature level {}", members.feature_level?);
+fn feature_level_lines(members: &Membership) -> String {
+    let mut text = format!("\nfeature level {}", members.feature_level);
     let mut programs: BTreeMap<(&str, u32), Vec<String>> = BTreeMap::new();
     for member in &members.members {
         // This master did not respond, or was not asked.
@@ -156,7 +156,7 @@ fn feature_level_lines(members: &Membership) -> Option<String> {
             "\n{masters} {ids}: version {version}, feature level {max} at most"
         ));
     }
-    Some(text)
+    text
 }
 
 /// The last few ids, so that a long list fits a terminal.
@@ -207,7 +207,7 @@ mod tests {
             node_id: 1,
             leader: Some(1),
             joint: false,
-            feature_level: Some(1),
+            feature_level: 1,
             members: (1..=3).map(|id| member(id, host)).collect(),
             former_ids: (4..=13).collect(),
             ..Membership::default()
@@ -270,10 +270,7 @@ mod tests {
         some.members[1].feature_level_max = None;
         let text = feature_level_lines(&some);
         let expected = "\nfeature level 1\nmaster 3: version 0.1.0, feature level 2 at most";
-        assert_eq!(text.as_deref(), Some(expected));
-        // So did all before there were levels.
-        some.feature_level = None;
-        assert_eq!(feature_level_lines(&some), None);
+        assert_eq!(text, expected);
     }
 
     #[test]
@@ -291,7 +288,7 @@ mod tests {
             problems: Vec::new(),
             voters: 2,
             voters_alive: 2,
-            voters_writing: Some(1),
+            voters_writing: 1,
             notes: vec!["a port is wrong".to_owned()],
             failure_tolerance: 0,
             failure_tolerance_at_best: 0,

@@ -60,7 +60,7 @@ struct WaitReason {
 #[serde(default)]
 struct DryRun {
     steps: Vec<DeploymentStep<'static>>,
-    plan: Option<Vec<ChangePlan>>,
+    plan: Vec<ChangePlan>,
 }
 
 pub(super) fn app_path(id: &str) -> String {
@@ -90,13 +90,6 @@ impl MarathonClient {
         change: &DeploymentRequest,
         force: bool,
     ) -> anyhow::Result<DeploymentResult<'static>> {
-        // Earlier masters would ignore `ifVersion`. They are recognized by plans that have no version.
-        if change.method == Method::PUT && !change.if_versions.is_empty() {
-            let plans = self.plan(change).await?;
-            if plans.iter().any(|plan| plan.version.is_none()) {
-                bail!("the leader does not know --if-version; upgrade the masters");
-            }
-        }
         let wants_warnings =
             change.method == Method::PUT || change.may_delete() || change.body["instances"] == 0;
         let parameters = format!("warnings={wants_warnings}{}", change.force_parameter(force));
@@ -112,49 +105,22 @@ impl MarathonClient {
     ) -> anyhow::Result<Vec<ChangePlan>> {
         let parameters = format!("dryRun=true{}", change.force_parameter(force));
         let steps = DryRun::deserialize(self.send(change, &parameters).await?)?.steps;
-        let actions = steps.into_iter().flat_map(|it| it.actions);
-        let plans_with_ids_only: Vec<_> = actions
-            .filter(DeploymentAction::is_stop)
-            .map(|it| ChangePlan {
-                id: it.app.into_owned(),
-                ..ChangePlan::default()
-            })
-            .collect();
-        if plans_with_ids_only.is_empty() {
-            return Ok(plans_with_ids_only);
+        let mut actions = steps.iter().flat_map(|it| &it.actions);
+        if !actions.any(DeploymentAction::is_stop) {
+            return Ok(Vec::new());
         }
         // The steps only name the apps. A second dry run gets their plans, with details such as volumes.
         let response = self
             .send(change, &format!("{parameters}&plan=true"))
             .await?;
-        // Masters of 0.2.0 make no plans, so only the ids of the apps can be returned for them.
-        let plans = DryRun::deserialize(response)?.plan;
-        Ok(plans.map_or(plans_with_ids_only, |all| {
-            all.into_iter().filter(|it| it.action == "remove").collect()
-        }))
+        let mut plans = DryRun::deserialize(response)?.plan;
+        plans.retain(|it| it.action == "remove");
+        Ok(plans)
     }
 
-    /// Whether the masters have the route of a change without a body. Fails if they would refuse it.
-    pub(super) async fn has_route(&self, change: &DeploymentRequest) -> anyhow::Result<bool> {
-        match self.send(change, "dryRun=true").await {
-            Err(error)
-                if matches!(error.downcast_ref(), Some(CallError::UnexpectedResponse(_))) =>
-            {
-                Ok(false)
-            }
-            // Masters of 0.4.0 check this parameter before the path.
-            Err(error) if error.to_string().contains("'dryRun' is only for") => Ok(false),
-            result => result.map(|_| true),
-        }
-    }
-
-    /// False for masters before 0.4.0, whose plans name no volumes.
-    pub(super) async fn supports_volume_list(&self) -> anyhow::Result<bool> {
-        match self.0.get(routes::VOLUMES).await {
-            Ok(_) => Ok(true),
-            Err(CallError::UnexpectedResponse(_)) => Ok(false),
-            Err(failure) => Err(readable_error(failure, &Value::Null)),
-        }
+    /// Fails as the change would, and changes nothing.
+    pub(super) async fn dry_run(&self, change: &DeploymentRequest) -> anyhow::Result<()> {
+        self.send(change, "dryRun=true").await.map(drop)
     }
 
     /// The effect that a change would have, also while a deployment is in progress.
@@ -162,9 +128,7 @@ impl MarathonClient {
         let response = self
             .send(change, "force=true&dryRun=true&plan=true")
             .await?;
-        DryRun::deserialize(response)?
-            .plan
-            .context("the leader makes no plans; upgrade the masters")
+        Ok(DryRun::deserialize(response)?.plan)
     }
 
     /// Kills a task if it runs, and destroys its volumes.
@@ -188,7 +152,7 @@ impl MarathonClient {
             return Ok(());
         }
         // The master that sent the status may lag behind, so ask the leader before refusing.
-        let level = self.0.members().await?.body.feature_level.unwrap_or(0);
+        let level = self.0.members().await?.body.feature_level;
         if level < needed {
             bail!(
                 "'{field}' needs feature level {needed}, and the cluster has {level}; upgrade the masters"
@@ -218,7 +182,7 @@ impl MarathonClient {
     async fn send(&self, change: &DeploymentRequest, parameters: &str) -> anyhow::Result<Value> {
         self.check_feature_level(change).await?;
         let mut path = format!("{}?{parameters}", change.path);
-        if change.path.starts_with("/v2/") && !change.is_undo() {
+        if change.path.starts_with("/v2/") {
             path += &format!("&partialUpdate={}", change.method == Method::PATCH);
         }
         path += &change.expectation_parameters();
@@ -311,10 +275,7 @@ impl MarathonClient {
             "/v2/apps?embed=apps.condition{}",
             filter.unwrap_or_default()
         );
-        let mut apps: Vec<Value> = self.get(&path, "/apps").await?;
-        // Earlier masters ignore the parameter.
-        apps.retain(|app| application.is_none_or(|name| app["application"] == name));
-        Ok(apps)
+        self.get(&path, "/apps").await
     }
 
     /// Whether the id is that of a group with apps.
@@ -362,11 +323,8 @@ impl MarathonClient {
         self.get(&(app_path(id) + "/versions"), "/versions").await
     }
 
-    /// The numbered versions of an app, newest first; none from masters of earlier releases.
+    /// The numbered versions of an app, newest first.
     pub(super) async fn history(&self, app: &App) -> anyhow::Result<Vec<AppVersion>> {
-        if app.condition.version_number.is_none() {
-            return Ok(Vec::new());
-        }
         self.get(
             &request::path_below(routes::VERSIONS, &app.id)?,
             "/versions",

@@ -39,7 +39,7 @@ pub(super) struct App {
     #[serde(default)]
     pub(super) tasks: Vec<AppTask<'static>>,
     pub(super) last_task_failure: Option<TaskFailure<'static>>,
-    /// Empty from masters of earlier releases.
+    /// Empty unless the request embeds it.
     #[serde(default)]
     pub(super) condition: AppCondition<'static>,
 }
@@ -69,9 +69,9 @@ impl App {
         }
     }
 
-    /// Whether it should have instances, and none of its newest version serves. Masters of the first releases do not say.
+    /// Whether it should have instances, and none of its newest version serves.
     pub(super) fn is_down(&self) -> bool {
-        !self.condition.status.is_empty() && self.instances > 0 && self.condition.up_to_date == 0
+        self.instances > 0 && self.condition.up_to_date == 0
     }
 
     pub(super) fn is_failing(&self) -> bool {

@@ -44,13 +44,6 @@ pub(crate) async fn confirm(
     let destroys_data = deletions.iter().any(destroys);
     if destroys_data || deletes_other_app {
         confirmation.confirm("Continue?")?;
-    } else if !deletions.is_empty()
-        && confirmation.is_interactive()
-        && !api.supports_volume_list().await?
-    {
-        // Masters before 0.4.0 name no volumes in their plans, so `destroys_data` is false even if data is lost.
-        confirmation
-            .confirm("These masters destroy the volumes of every app that is deleted. Continue?")?;
     }
     Ok(())
 }

@@ -6,7 +6,6 @@ use http::Method;
 use regency_api::routes;
 use regency_services::PathId;
 use regency_services::app::fields::kept_fields;
-use regency_state::FEATURE_LEVEL_DELIVERY;
 use serde_json::{Map, Value, json};
 
 use super::api::is_within;
@@ -35,7 +34,7 @@ pub(crate) struct DeploymentRequest {
     pub(super) replaces_deployment: bool,
     /// For a rollback, whether it leaves the other apps of its deployment alone.
     pub(super) is_only_for_named_app: bool,
-    /// The highest feature level that it needs, with the field or flag that needs it.
+    /// The highest feature level that it needs, with the field that needs it.
     pub(super) newest_feature: Option<(u32, &'static str)>,
 }
 
@@ -129,7 +128,6 @@ impl DeploymentRequest {
             }
         });
         self.if_application = (!takes_over).then(|| name.to_owned());
-        self.require_level(FEATURE_LEVEL_DELIVERY, "application");
         result
     }
 
@@ -140,10 +138,6 @@ impl DeploymentRequest {
         // As `service remove`.
         request.replaces_deployment = true;
         request
-    }
-
-    pub(super) fn require_level(&mut self, level: u32, feature: &'static str) {
-        self.newest_feature = self.newest_feature.max(Some((level, feature)));
     }
 
     /// The query parameters for what it expects, each with its `&`.
@@ -159,11 +153,10 @@ impl DeploymentRequest {
 
     /// Whether it is a rollback whose apps and versions the masters choose.
     pub(super) fn is_undo(&self) -> bool {
-        self.path.starts_with("/v2/deployments/") || self.path.starts_with(ROLLBACK_PATH)
+        self.path.starts_with(ROLLBACK_PATH)
     }
 
-    /// The query parameters for `--force`, each with its `&`. An undo has none, because the masters would then end
-    /// the deployment without rolling it back.
+    /// The query parameters for `--force`, each with its `&`. An undo has none, since it always ends the deployment.
     pub(super) fn force_parameter(&self, force: bool) -> String {
         match self.is_undo() {
             true => String::new(),
@@ -241,6 +234,6 @@ mod tests {
         request.complete_definitions();
         assert_eq!(request.body[0].get("files"), Some(&Value::Null));
         assert_eq!(request.body[1], apps[1]);
-        assert_eq!(request.newest_feature, Some((17, "canary")));
+        assert!(matches!(request.newest_feature, Some((_, "canary"))));
     }
 }

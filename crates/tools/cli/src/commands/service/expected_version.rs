@@ -4,9 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Context as _, bail, ensure};
-use http::Method;
 use regency_services::PathId;
-use regency_state::FEATURE_LEVEL_DELIVERY;
 
 use super::deployment_request::DeploymentRequest;
 use crate::commands::ClusterFlags;
@@ -83,11 +81,6 @@ impl VersionFlags {
                     })?
                 }
             };
-            let is_known_to_earlier_masters =
-                expected.app.is_none() && change.method == Method::PUT;
-            if !is_known_to_earlier_masters {
-                change.require_level(FEATURE_LEVEL_DELIVERY, "--if-version");
-            }
             change.if_versions.push(expected.clone());
         }
         Ok(())

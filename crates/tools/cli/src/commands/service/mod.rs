@@ -340,7 +340,7 @@ async fn execute(command: &ServiceCommand) -> anyhow::Result<ExitCode> {
             flags,
         } => {
             let api = MarathonClient::connect(&flags.common.masters).await?;
-            let change = rollback_request(&api, app, to.clone(), *only, *confirmation).await?;
+            let change = rollback_request(&api, app, to.clone(), *only).await?;
             let changes = expecting(change, expected, flags)?;
             deletions::confirm(&changes, Some(app), flags, *confirmation).await?;
             return deploy(&changes, flags, "deployed").await;

@@ -152,10 +152,6 @@ async fn report_backup_to_masters(
     operator: &OperatorClient,
     summary: &SnapshotSummary,
 ) -> anyhow::Result<()> {
-    // This level also added the record of the last backup.
-    if summary.feature_level < regency_state::FEATURE_LEVEL_ORPHANS {
-        return Ok(());
-    }
     let body = json!(BackupReport {
         saved_ms: summary.saved_ms
     });

@@ -118,13 +118,7 @@ async fn end_detached_run(operator: &OperatorClient, framework: &str) -> anyhow:
         .any(|task| task.framework_id.value == framework && !task.has_ended());
     if !has_active_task {
         let call = json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": framework}}});
-        match operator.write_call(&call).await {
-            // An earlier attempt, whose response was lost, may have torn it down.
-            Err(CallError::Refused {
-                may_be_done: true, ..
-            }) => {}
-            other => other?,
-        }
+        operator.write_call(&call).await?;
     }
     Ok(())
 }

@@ -99,17 +99,13 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         // The name matches no task or several, as that of a group or of an app with many instances does.
         Err(_) => true,
     };
-    if flags.framework.is_none() && may_mean_app && names_any_app(name, output).await {
+    if flags.framework.is_none()
+        && may_mean_app
+        && service::logs::count_apps(name, output).await? > 0
+    {
         return service::logs::show_all(name, output).await;
     }
     show_task(&operator, &task_result?, output).await
-}
-
-/// A failed request counts as no app, because masters of the first release have no apps.
-async fn names_any_app(name: &str, output: &OutputFlags) -> bool {
-    service::logs::count_apps(name, output)
-        .await
-        .is_ok_and(|n_apps| n_apps > 0)
 }
 
 /// Prints the unchanged output of the task with this id.

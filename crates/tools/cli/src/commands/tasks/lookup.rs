@@ -108,10 +108,8 @@ async fn exists(
         .await
     {
         Ok(_) => Ok(true),
-        // There is none that the caller may see, or the masters are of a release without the route.
-        Err(
-            CallError::Refused { .. } | CallError::Denied(_) | CallError::UnexpectedResponse(_),
-        ) => Ok(false),
+        // There is none that the caller may see.
+        Err(CallError::Refused { .. } | CallError::Denied(_)) => Ok(false),
         Err(error) => Err(error.into()),
     }
 }

@@ -171,7 +171,7 @@ async fn search_agent(
     let url = format!("{}/browse?path={path}", routes::agent_files(&encode(agent)));
     let response = tokio::time::timeout(SEARCH_TIMEOUT, client.get(&url)).await;
     let entries = match response.context("no response")? {
-        Err(CallError::UnexpectedResponse(_)) => bail!("it has left, or its release has no search"),
+        Err(CallError::UnexpectedResponse(_)) => bail!("it has left"),
         response => Vec::<SandboxEntry>::deserialize(response?)?,
     };
     let tasks = entries

@@ -1,18 +1,15 @@
 //! The request of `regency service rollback`.
 
-mod earlier_masters;
-
 use std::io::Write as _;
 
 use anyhow::{Context as _, ensure};
 use http::Method;
-use regency_api::plan::{AppVersion, VersionOutcome};
+use regency_api::plan::AppVersion;
 use serde_json::{Value, json};
 
 use super::api::{MarathonClient, app_path, encoded_id};
 use super::deploy::print_warning;
 use super::deployment_request::{DeploymentRequest, ROLLBACK_PATH};
-use crate::commands::confirmation::ConfirmationFlags;
 
 /// The value of `--to` for the stable version before the current one.
 const PREVIOUS: &str = "previous";
@@ -23,7 +20,6 @@ pub(super) async fn rollback_request(
     app: &str,
     to: Option<String>,
     is_only_for_named_app: bool,
-    confirmation: ConfirmationFlags,
 ) -> anyhow::Result<DeploymentRequest> {
     if let Some(mut version) = to {
         if version == PREVIOUS {
@@ -44,18 +40,13 @@ pub(super) async fn rollback_request(
                 ))?;
             }
         }
-        return request_for_version(api, app, version, VersionChoice::Definite).await;
+        return request_for_version(api, app, version).await;
     }
     let path = format!("{ROLLBACK_PATH}{}", encoded_id(app));
     let mut request = DeploymentRequest::new(Method::POST, path, Value::Null);
     request.is_only_for_named_app = is_only_for_named_app;
-    if !api.has_route(&request).await? {
-        ensure!(
-            !is_only_for_named_app,
-            "the leader does not know --only; use --to with --force, or upgrade the masters"
-        );
-        return earlier_masters::rollback_request(api, app, confirmation).await;
-    }
+    // A rollback that the masters refuse is not announced.
+    api.dry_run(&request).await?;
     // An app that is being removed cannot be read. Any other cause of the error fails the request itself.
     if let Ok(app) = api.app(app).await
         && let Some(version) = app.condition.rollback_version.map(String::from)
@@ -70,20 +61,11 @@ pub(super) async fn rollback_request(
     Ok(request)
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum VersionChoice {
-    /// Named by `--to`, or implied by a running deployment.
-    Definite,
-    /// Refused if that version has failed before.
-    Guessed,
-}
-
 /// Prints the version that the app returns to, and builds its PUT. `version` is a timestamp or a number such as `v3`.
 async fn request_for_version(
     api: &MarathonClient,
     app: &str,
     version: String,
-    choice: VersionChoice,
 ) -> anyhow::Result<DeploymentRequest> {
     let history = match api.app(app).await {
         Ok(app) => api.history(&app).await?,
@@ -107,12 +89,6 @@ async fn request_for_version(
         "{app} has no version {version}; see 'regency service versions {app} --diff'"
     );
     let name = target.map_or_else(|| version.clone(), AppVersion::name);
-    let has_failed = target.is_some_and(|it| it.outcome == Some(VersionOutcome::Failed));
-    let needs_explicit_choice = choice == VersionChoice::Guessed && has_failed;
-    ensure!(
-        !needs_explicit_choice,
-        "no other version of {app} was stable; to return to {name} anyway, use --to"
-    );
     writeln!(std::io::stderr(), "returning to version {name}")?;
     let timestamp = target.map_or(version, |entry| entry.version.clone());
     let body = json!({"version": timestamp});
