@@ -126,8 +126,13 @@ def plans_and_versions(shell: Shell) -> None:
     assert "apply needs --force" in shell.run(plan, json.dumps(WEB)).stderr
     shell.fails("regency service rollback web --to v9", "no version v9")
     shell.ok("regency service rollback web --to v2 --force")
-    assert " v4 " in shell.ok("script -qec 'stty cols 100; regency service list' /dev/null")
+    assert " v4 " in shell.ok("regency service list")
     assert "current, 2 serving\n" in shell.ok("regency service versions web --diff")
+
+
+def until_running(shell: Shell, app: str) -> None:
+    command = f"regency service status {app}"
+    until(f"{app} is running", lambda: shell.json(command)["app"]["condition"]["status"] == "running")
 
 
 def failing_checks(shell: Shell) -> None:
@@ -140,7 +145,7 @@ def failing_checks(shell: Shell) -> None:
     shell.ok("regency service apply --force --detach -", json.dumps(crashing))
     shell.until_prints("regency audit", "auto_roll_back")
     assert shell.ok("regency service plan -", json.dumps({**WEB, "instances": 2})) == "no changes\n"
-    shell.until_prints("regency service list", "deployed")
+    until_running(shell, "web")
     for command in ("service status web", "service versions web --diff", "events -n 1000 web"):
         assert "rolled back automatically, because /web kept failing" in shell.ok(f"regency {command}"), command
 
@@ -154,7 +159,7 @@ def rollback_after_failover(shell: Shell) -> None:
     shell.cluster.kill(leader)
     shell.until_prints("regency service status web", "was not deployed within 3 s")
     shell.cluster.restart(leader)
-    shell.until_prints("regency service list", "deployed")
+    until_running(shell, "web")
     assert shell.json("regency service status web")["app"]["condition"]["servingTasks"] == before
 
 

@@ -1,28 +1,10 @@
 //! Text tables for the output of commands.
 
-use std::io::IsTerminal as _;
-
 use comfy_table::{ColumnConstraint, ContentArrangement, Row, Table, presets};
 use regency_telemetry::printable;
 
 /// Maximum width of a table, in terminal columns.
 pub(super) const WIDTH: u16 = 100;
-
-// Some commands print more columns and more detailed states on a terminal than into a pipe, where they keep the layout
-// of earlier releases so that scripts do not break. Those commands take `--wide`.
-/// The flag of lists whose columns in a pipe are fixed, because scripts read them.
-#[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct LayoutFlags {
-    /// Print the columns and states that a terminal gets, also into a pipe.
-    #[arg(long)]
-    pub(super) wide: bool,
-}
-
-impl LayoutFlags {
-    pub(super) fn is_wide(self) -> bool {
-        self.wide || std::io::stdout().is_terminal()
-    }
-}
 
 /// A table without lines. Text that is too long for its column wraps.
 pub(super) fn table<const N: usize>(

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
 
-/// Whether ids and versions are printed in their short forms. Scripts get the full ones.
+/// Whether ids are printed in their short forms. A pipe gets the whole ones.
 pub(super) fn shows_short_ids() -> bool {
     io::stdout().is_terminal()
 }

@@ -116,6 +116,27 @@ fn check_apps(shell: &Shell) {
     shell.succeed("service rm blog/api", "");
 }
 
+/// A pipe gets the columns and words of a terminal.
+fn check_piped_text(shell: &Shell) {
+    let version = env!("CARGO_PKG_VERSION");
+    for (line, words) in [
+        ("service list", &["/web", "v1", "running"][..]),
+        ("service list --wide", &["/web", "v1", "running"]),
+        ("agents list --cluster west", &[version, "of", "active"]),
+    ] {
+        eventually_blocking(|| {
+            let output = shell.succeed(line, "");
+            let last_row = Vec::from_iter(output.lines().last().unwrap_or_default().split(' '));
+            assert!(
+                words.iter().all(|it| last_row.contains(it)),
+                "{line}: {output}"
+            );
+        });
+    }
+    let output = shell.succeed("service versions web", "");
+    assert!(output.contains("v1"), "{output}");
+}
+
 fn check_suggestions(shell: &Shell) {
     let expected = "'regency service status /web --cluster west'";
     shell.fail("service logs web nope --cluster west", "", expected);
@@ -161,10 +182,10 @@ fn check_logs_through_an_upgrade(shell: &Shell, file: &Path) {
         .spawn()
         .expect("the binary runs");
     await_both("old");
-    assert_eq!(
-        shell.succeed("service logs shop/api --cluster west", ""),
-        "old\n"
-    );
+    for command in ["service logs", "service logs --all", "logs"] {
+        let output = shell.succeed(&format!("{command} shop/api --cluster west"), "");
+        assert_eq!(output.matches(" | old\n").count(), 2, "{command}: {output}");
+    }
     deploy("new");
     await_both("new");
     shell.succeed("service rm shop/api --detach --cluster west", "");
@@ -257,6 +278,7 @@ async fn commands_act_on_the_named_clusters_or_fail() {
     check_refusals(&shell);
     check_logs_through_an_upgrade(&shell, &east.dir.join("followed"));
     check_apps(&shell);
+    check_piped_text(&shell);
     check_suggestions(&shell);
     check_placed_run(&shell);
     check_completion(&shell);

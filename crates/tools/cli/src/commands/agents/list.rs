@@ -1,35 +1,53 @@
-//! The `regency agents list` command: one row per agent, with its state and resources.
+//! The `regency agents list` command: one row per agent, with its version, state and resources.
 //!
 //! The rows combine Mesos' GET_AGENTS with the *targets*, the list that the masters serve for Prometheus. Only the
-//! labels of targets have faults, certificate names and unreachable agents.
+//! labels of targets have faults, certificate names and unreachable agents. Only `/slaves` has the versions of the
+//! agents' programs.
 //!
-//! A *gentle drain* empties an agent without killing its tasks. The table is *wide* on a terminal or with `--wide`.
+//! A *gentle drain* empties an agent without killing its tasks.
 
 use std::collections::BTreeMap;
 
+use http::Method;
 use regency_api::scaling::DrainStatus;
 use regency_api::targets::Target;
 use regency_wire::v1::Resource;
 use regency_wire::v1::master::response::get_agents::Agent;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{agent_id, gentle_drain};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
-use crate::commands::request::get_agents;
-use crate::commands::table::{LayoutFlags, unwrapped_table_of_vecs};
+use crate::commands::request::{get_agents, send};
+use crate::commands::table::unwrapped_table_of_vecs;
 use crate::commands::terminal::agent_name;
 
+const AGENTS_PATH: &str = "/slaves?consistent=true";
 const UNREACHABLE: &str = "unreachable";
 
 /// Scalar resources by name.
 type Amounts<'a> = BTreeMap<&'a str, f64>;
 
+/// The part of the response of [`AGENTS_PATH`] that GET_AGENTS lacks.
+#[derive(Deserialize)]
+struct AgentVersions {
+    #[serde(rename = "slaves")]
+    agents: Vec<AgentVersion>,
+}
+
+#[derive(Deserialize)]
+struct AgentVersion {
+    id: String,
+    regency_version: String,
+}
+
 #[derive(Default, Serialize)]
 struct AgentRow<'a> {
     id: &'a str,
     hostname: &'a str,
+    /// The version of its program; unknown for an unreachable agent.
+    version: Option<&'a str>,
     state: String,
     /// The faults because of which it takes no new tasks.
     faults: Option<&'a str>,
@@ -39,24 +57,21 @@ struct AgentRow<'a> {
     total: Amounts<'a>,
 }
 
-pub(super) async fn show(common: &QueryFlags, layout: LayoutFlags) -> anyhow::Result<()> {
+pub(super) async fn show(common: &QueryFlags, wide: bool) -> anyhow::Result<()> {
     let client = common.masters.client()?;
     let agents = get_agents(&client).await?;
-    // `--json` alone prints the response of GET_AGENTS unchanged, also on a terminal.
-    if common.json && !layout.wide {
+    // `--json` alone prints the response of GET_AGENTS unchanged.
+    if common.json && !wide {
         return print(&agents.json);
     }
     let targets = client.targets().await?;
-    let rows = rows(
-        &agents.body,
-        &targets,
-        &gentle_drain::list(&client).await?,
-        layout.is_wide(),
-    );
+    let versions: AgentVersions = send(&client, Method::GET, AGENTS_PATH, None).await?;
+    let drains = gentle_drain::list(&client).await?;
+    let rows = rows(&agents.body, &targets, &versions.agents, &drains);
     if common.json {
         print(json!({"agents": rows}))
     } else {
-        print(table(&rows, layout.is_wide()))
+        print(table(&rows))
     }
 }
 
@@ -64,9 +79,13 @@ pub(super) async fn show(common: &QueryFlags, layout: LayoutFlags) -> anyhow::Re
 fn rows<'a>(
     agents: &'a [Agent],
     targets: &'a [Target],
+    versions: &'a [AgentVersion],
     drains: &[DrainStatus],
-    is_wide: bool,
 ) -> Vec<AgentRow<'a>> {
+    let versions: BTreeMap<_, _> = versions
+        .iter()
+        .map(|it| (it.id.as_str(), it.regency_version.as_str()))
+        .collect();
     let drains: BTreeMap<_, _> = drains.iter().map(|it| (it.agent.as_str(), it)).collect();
     let labels = targets
         .iter()
@@ -78,10 +97,10 @@ fn rows<'a>(
         AgentRow {
             id,
             hostname: &agent.agent_info.hostname,
-            state: drains.get(id).map_or_else(
-                || agent_state(agent, is_wide),
-                |it| gentle_drain::summary(it),
-            ),
+            version: versions.get(id).copied(),
+            state: drains
+                .get(id)
+                .map_or_else(|| agent_state(agent), |it| gentle_drain::summary(it)),
             faults: labels
                 .and_then(|it| it.agent_faults.as_deref())
                 .filter(|it| !it.is_empty()),
@@ -114,22 +133,24 @@ fn amounts(resources: &[Resource]) -> Amounts<'_> {
     amounts
 }
 
-fn table(rows: &[AgentRow<'_>], is_wide: bool) -> String {
+fn table(rows: &[AgentRow<'_>]) -> String {
     let has_certificates = rows.iter().any(|it| it.certificate.is_some());
-    let mut header = vec!["id", "hostname"];
-    if is_wide {
-        header.extend(["cpus", "mem (MiB)", "gpus"]);
-    }
-    // A pipe gets the heading of earlier releases, on which scripts may depend.
-    header.push(if is_wide { "state" } else { "use" });
+    let mut header = vec![
+        "id",
+        "hostname",
+        "version",
+        "cpus",
+        "mem (MiB)",
+        "gpus",
+        "state",
+    ];
     if has_certificates {
         header.push("certificate");
     }
     let lines = rows.iter().map(|row| {
-        let mut cells = vec![agent_name(row.id).to_owned(), row.hostname.to_owned()];
-        if is_wide {
-            cells.extend(["cpus", "mem", "gpus"].map(|name| allocation_cell(row, name)));
-        }
+        let names = [agent_name(row.id), row.hostname, row.version.unwrap_or("-")];
+        let mut cells = Vec::from(names.map(str::to_owned));
+        cells.extend(["cpus", "mem", "gpus"].map(|name| allocation_cell(row, name)));
         cells.push(match row.faults {
             Some(faults) => format!("{}, no new tasks: {faults}", row.state),
             None => row.state.clone(),
@@ -151,18 +172,15 @@ fn allocation_cell(row: &AgentRow<'_>, name: &str) -> String {
 }
 
 /// State of an agent in one word.
-fn agent_state(agent: &Agent, is_wide: bool) -> String {
+fn agent_state(agent: &Agent) -> String {
     if let Some(drain) = &agent.drain_info {
         drain.state().as_str_name().to_lowercase()
     } else if agent.deactivated() {
         "deactivated".to_owned()
     } else if agent.active {
         "active".to_owned()
-    } else if is_wide {
-        "disconnected".to_owned()
     } else {
-        // Scripts search for these words.
-        "not connected".to_owned()
+        "disconnected".to_owned()
     }
 }
 
@@ -173,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_has_the_state_of_each_agent() {
+    fn the_table_has_the_version_and_state_of_each_agent() {
         let agent = |id: &str, more: Value| {
             let mut agent = json!({"agent_info": {"hostname": "h", "id": {"value": id}},
                 "active": false, "version": "1.11.0"});
@@ -197,23 +215,24 @@ mod tests {
         };
         let targets = json!([state("active", "S0"), state("unreachable", "S4"), {"labels": {}}]);
         let targets: Vec<Target> = serde_json::from_value(targets).expect("targets");
-        let table = table(&rows(&agents, &targets, &[], false), false);
-        let states: Vec<&str> = table
-            .lines()
-            .skip(1)
-            .filter_map(|line| line.split("  ").last())
-            .map(str::trim)
+        let versions = [("S1", "0.3.0"), ("S0", "0.5.0")].map(|(id, version)| AgentVersion {
+            id: id.to_owned(),
+            regency_version: version.to_owned(),
+        });
+        let table = table(&rows(&agents, &targets, &versions, &[]));
+        let lines = table.lines().skip(1);
+        let lines: Vec<_> = lines
+            .map(|it| Vec::from_iter(it.split_whitespace()).join(" "))
             .collect();
         assert_eq!(
-            states,
+            lines,
             [
-                "active",
-                "not connected",
-                "deactivated",
-                "draining",
-                "unreachable"
-            ],
-            "{table}"
+                "S0 h 0.5.0 - - - active",
+                "S1 h 0.3.0 - - - disconnected",
+                "S2 h - - - - deactivated",
+                "S3 h - - - - draining",
+                "S4 h - - - - unreachable"
+            ]
         );
     }
 }

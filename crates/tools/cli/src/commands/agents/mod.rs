@@ -26,7 +26,6 @@ use super::confirmation::ConfirmationFlags;
 use super::execute::print_to_stderr;
 use super::execute::{block_on, print};
 use super::request::get_agents;
-use super::table::LayoutFlags;
 use super::tasks;
 use super::terminal::agent_name;
 use crate::commands::clusters::with_cluster_flag;
@@ -56,12 +55,11 @@ struct AgentArgs {
 
 #[derive(Debug, Clone, Subcommand)]
 enum Action {
-    /// List the registered and the unreachable agents with their states and allocated resources.
-    ///
-    /// `--json` prints the response of Mesos to GET_AGENTS; with `--wide`, the rows of the list.
+    /// List the registered and the unreachable agents with their versions, states and allocated resources.
     List {
-        #[command(flatten)]
-        layout: LayoutFlags,
+        /// With --json, print the rows of the list instead of the response of Mesos to GET_AGENTS.
+        #[arg(long)]
+        wide: bool,
         #[command(flatten)]
         common: QueryFlags,
     },
@@ -143,7 +141,7 @@ async fn run_action(mut action: Action) -> anyhow::Result<()> {
         args.warn_of_volumes().await?;
     }
     match action {
-        Action::List { layout, common } => list::show(&common, layout).await,
+        Action::List { wide, common } => list::show(&common, wide).await,
         Action::Group(command) => group::run(command).await,
         Action::Drain {
             gently: true,

@@ -4,7 +4,7 @@
 //! The *home* cluster is the one at `--masters`. Its *peers* are the other clusters, to which it forwards requests.
 
 use std::ffi::OsString;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
@@ -90,11 +90,7 @@ async fn query(
     };
     // A peer with a known error is not asked. The home cluster always is: even without a leader it has a status.
     if cluster.is_home || cluster.error.is_none() {
-        // The child writes to a pipe, so it needs `--wide` to print the columns that a terminal gets.
-        let is_wide = selection.accepts_added_wide_flag
-            && !selection.is_json
-            && std::io::stdout().is_terminal();
-        match run_process(arguments_for(arguments, cluster, is_wide)).await {
+        match run_process(arguments_for(arguments, cluster)).await {
             Ok(process) => output.read_process_output(&process),
             Err(error) => output.error = Some(format!("{error:#}")),
         }
@@ -138,7 +134,7 @@ async fn run_process(arguments: Vec<OsString>) -> anyhow::Result<Output> {
 }
 
 /// The user's arguments without the program's name, and with `--cluster` narrowed to one cluster.
-fn arguments_for(arguments: &[OsString], cluster: &ClusterEntry, is_wide: bool) -> Vec<OsString> {
+fn arguments_for(arguments: &[OsString], cluster: &ClusterEntry) -> Vec<OsString> {
     let end = arguments
         .iter()
         .position(|it| it == "--")
@@ -154,9 +150,6 @@ fn arguments_for(arguments: &[OsString], cluster: &ClusterEntry, is_wide: bool) 
     }
     if !cluster.is_home {
         child_arguments.push(format!("--cluster={}", cluster.name).into());
-    }
-    if is_wide {
-        child_arguments.push("--wide".into());
     }
     child_arguments.extend_from_slice(&arguments[end..]);
     child_arguments
@@ -237,13 +230,13 @@ mod tests {
             ..ClusterEntry::default()
         };
         assert_eq!(
-            arguments_for(&arguments, &cluster, false),
+            arguments_for(&arguments, &cluster),
             ["ps", "-a", "--cluster=a", "--", "--cluster"]
         );
         cluster.is_home = true;
         assert_eq!(
-            arguments_for(&arguments, &cluster, true),
-            ["ps", "-a", "--wide", "--", "--cluster"]
+            arguments_for(&arguments, &cluster),
+            ["ps", "-a", "--", "--cluster"]
         );
     }
 }

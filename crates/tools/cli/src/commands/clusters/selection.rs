@@ -69,8 +69,6 @@ pub(crate) struct ClusterSelection {
     pub(super) command: String,
     pub(super) flags: ClusterFlags,
     pub(super) is_json: bool,
-    /// Whether the command takes `--wide`, and it was not given. It can then be added for output to a terminal.
-    pub(super) accepts_added_wide_flag: bool,
     /// The group of apps that `service list` is limited to.
     pub(super) app_group: Option<String>,
 }
@@ -91,7 +89,6 @@ impl ClusterSelection {
             command,
             flags: ClusterFlags::from_arg_matches(matches)?,
             is_json: matches!(matches.try_get_one("json"), Ok(Some(true))),
-            accepts_added_wide_flag: matches!(matches.try_get_one("wide"), Ok(Some(false))),
         };
         selection
             .check()

@@ -10,7 +10,6 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::task_stats::TaskStats;
-use crate::commands::terminal::shows_short_ids;
 
 /// The part of `AppStatus` that commands read. The whole definition of a newer master may not be valid for this release.
 #[derive(Debug, Deserialize)]
@@ -64,8 +63,8 @@ impl App {
 
     pub(super) fn version_name(&self) -> String {
         match self.condition.version_number {
-            Some(number) if shows_short_ids() => format!("v{number}"),
-            _ => self.version.to_string(),
+            Some(number) => format!("v{number}"),
+            None => self.version.to_string(),
         }
     }
 
@@ -78,7 +77,7 @@ impl App {
         self.condition.status == "failing"
     }
 
-    /// The id of the task whose logs are displayed if the user names none.
+    /// The id of the task whose logs are displayed even if it has ended.
     ///
     /// If the newest version fails to start, this is the task that failed last. Otherwise it is the unfinished task
     /// that started last, and the last failed task is only the fallback.

@@ -27,7 +27,7 @@ use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::print;
 use crate::commands::exit_status::{Completion, ExitStatusFlags};
 use crate::commands::tasks::logs;
-use crate::commands::terminal::{deployment_name, shows_short_ids};
+use crate::commands::terminal::deployment_name;
 
 /// The success word of the commands that roll out a definition. It gets a remark if nothing was rolled out.
 const DEPLOYED: &str = "deployed";
@@ -295,15 +295,6 @@ async fn print_outcome(
     {
         writeln!(std::io::stderr(), "{remark}")?;
     }
-    let id = deployment_name(&deployment.deployment_id);
-    let version = if shows_short_ids() {
-        api.short_version(deployment).await
-    } else {
-        Some(deployment.version.to_string())
-    };
-    let version_suffix = version
-        .map(|it| format!(", version {it}"))
-        .unwrap_or_default();
     if flags.common.json {
         let mut result = json!(deployment);
         if let Outcome::Paused(apps) = outcome {
@@ -311,6 +302,11 @@ async fn print_outcome(
         }
         return report(result);
     }
+    let id = deployment_name(&deployment.deployment_id);
+    let version = api.short_version(deployment).await;
+    let version_suffix = version
+        .map(|it| format!(", version {it}"))
+        .unwrap_or_default();
     match outcome {
         Outcome::Started => print(format!("deployment {id} started{version_suffix}")),
         Outcome::Paused(apps) => apps.iter().try_for_each(|app| print_pause(app)),

@@ -3,8 +3,8 @@
 //! A *gate* is a point at which the rollout of a new version waits: a dependency, its `beforeDeploy` job, or its
 //! canary. An app is *held* after a restore, until an operator releases it.
 //!
-//! The status column has two forms. A terminal or `--wide` gets the status that the masters report, and other output
-//! gets the words that scripts wait for. Both add the *cause*, if something keeps the app from running as defined.
+//! The status column has the status that the masters report, and the *cause* if something keeps the app from running as
+//! defined.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,6 @@ pub(super) async fn show(
     common: &QueryFlags,
     group: Option<&str>,
     application: Option<&str>,
-    is_wide: bool,
 ) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&common.masters).await?;
     let (mut apps, mut reasons) = tokio::try_join!(api.list(application), api.wait_reasons())?;
@@ -48,11 +47,7 @@ pub(super) async fn show(
         // The launch queue knows why instances cannot start. If it has no reason for this app, the obstacle that the
         // masters report in the app's condition is used.
         let wait_reason = reasons.get(&app.id).or(app.condition.obstacle.as_ref());
-        let status = if is_wide {
-            wide_status(app, wait_reason, awaited.get(app.id.as_str()).copied())
-        } else {
-            status_for_scripts(app, wait_reason)
-        };
+        let status = status_cell(app, wait_reason, awaited.get(app.id.as_str()).copied());
         let healthy = if app.health_checks.is_empty() {
             "-".to_owned()
         } else {
@@ -95,14 +90,9 @@ fn awaited_apps(apps: &[App]) -> BTreeMap<&str, &str> {
     pairs.collect()
 }
 
-/// The status for a terminal or `--wide`. `awaited_app` is another app that keeps the deployment of `app` from ending.
-fn wide_status(app: &App, wait_reason: Option<&String>, awaited_app: Option<&str>) -> String {
-    // Masters of earlier releases report no status.
-    let status = if app.condition.status.is_empty() {
-        status_for_scripts(app, wait_reason)
-    } else {
-        reported_status(app, wait_reason)
-    };
+/// The text of the status column. `awaited_app` is another app that keeps the deployment of `app` from ending.
+fn status_cell(app: &App, wait_reason: Option<&String>, awaited_app: Option<&str>) -> String {
+    let status = reported_status(app, wait_reason);
     if status.starts_with("deploying")
         && cause(app, wait_reason).is_none()
         && let Some(other) = awaited_app
@@ -121,24 +111,6 @@ fn reported_status(app: &App, wait_reason: Option<&String>) -> String {
         Some(cause) => format!("{status}: {cause}"),
         None if app.every_agent => format!("{status} on every agent"),
         None => status.to_string(),
-    }
-}
-
-/// The words that scripts wait for: `deployed` for `running`, and `waiting` also during a deployment.
-fn status_for_scripts(app: &App, wait_reason: Option<&String>) -> String {
-    let status = &*app.condition.status;
-    match cause(app, wait_reason) {
-        Some(cause) if status == "held" => cause,
-        Some(cause) if app.has_failed_gate() || app.is_failing() => format!("failing: {cause}"),
-        // `cause` returns the gate's name if the app waits only for that gate, which is a normal part of a rollout.
-        Some(cause) if app.gate_name() == Some(cause.as_str()) => format!("deploying: {cause}"),
-        Some(cause) => format!("waiting: {cause}"),
-        None if !app.deployments.is_empty() => "deploying".to_owned(),
-        None if app.instances == 0 => "suspended".to_owned(),
-        // The status is empty with masters of earlier releases.
-        None if !matches!(status, "" | "running") => status.to_owned(),
-        None if app.every_agent => "deployed on every agent".to_owned(),
-        None => "deployed".to_owned(),
     }
 }
 
@@ -177,27 +149,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_gets_the_state_of_the_pages_and_a_pipe_its_released_word() {
+    fn the_status_begins_with_the_word_of_the_pages() {
         let reason = "no agent has 64 cpus".to_owned();
-        for (status, instances, deployments, script_word) in [
-            (Status::Held, 1, json!([]), "held"),
-            (Status::Failing, 1, json!([]), "failing"),
-            (Status::Deploying, 1, json!([{"id": "a"}]), "deploying"),
-            (Status::Suspended, 0, json!([]), "suspended"),
-            (Status::Unhealthy, 1, json!([]), "unhealthy"),
-            (Status::Waiting, 1, json!([]), "waiting"),
-            (Status::Running, 1, json!([]), "deployed"),
+        for (status, instances, deployments) in [
+            (Status::Held, 1, json!([])),
+            (Status::Failing, 1, json!([])),
+            (Status::Deploying, 1, json!([{"id": "a"}])),
+            (Status::Suspended, 0, json!([])),
+            (Status::Unhealthy, 1, json!([])),
+            (Status::Waiting, 1, json!([])),
+            (Status::Running, 1, json!([])),
         ] {
             let app = json!({"id": "/web", "version": "2026-01-01T00:00:00.000Z", "instances": instances,
                 "tasksRunning": 0, "tasksHealthy": 0, "deployments": deployments,
                 "condition": {"status": status.name()}});
             let app: App = serde_json::from_value(app).unwrap();
             for wait_reason in [None, Some(&reason)] {
-                let text = wide_status(&app, wait_reason, None);
+                let text = status_cell(&app, wait_reason, None);
                 assert_eq!(text.split(':').next(), Some(status.name()));
             }
-            let text = status_for_scripts(&app, None);
-            assert_eq!(text.split(':').next(), Some(script_word));
         }
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use regency_api::{names, short_id};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -30,24 +30,15 @@ pub(super) async fn show(
     instance: Option<&str>,
     flags: &OutputFlags,
 ) -> anyhow::Result<()> {
-    let api = MarathonClient::connect(&flags.masters).await?;
-    if instance.is_none() && (flags.selects_all_instances() || api.is_group(id).await?) {
+    let Some(instance) = instance else {
         return show_all(id, flags).await;
-    }
-    let app = api.app(id).await?;
-    let task = match instance {
-        Some(instance) => &app.task(instance)?.id,
-        None => app
-            .default_task_for_logs()
-            .with_context(|| no_instance(&app.id))?,
     };
+    let api = MarathonClient::connect(&flags.masters).await?;
+    let app = api.app(id).await?;
+    let task = &app.task(instance)?.id;
     let mut flags = flags.clone();
     flags.member = flags.member.or(app.failed_member(task).map(str::to_owned));
     logs::show_by_id(&api.0, task, &flags).await
-}
-
-fn no_instance(id: &str) -> String {
-    format!("{id} has no instance; 'regency service list' says why")
 }
 
 /// The number of apps at or below an id.
@@ -132,7 +123,11 @@ impl InstanceLogs<'_> {
     async fn print(&self) -> anyhow::Result<()> {
         let mut instances = self.instances().await?;
         instances.retain(|_, task| self.is_printed_at_start(task) && !task.is_staging());
-        ensure!(!instances.is_empty(), no_instance(self.id));
+        ensure!(
+            !instances.is_empty(),
+            "{} has no instance; 'regency service list' says why",
+            self.id
+        );
         let mut n_unreadable = 0;
         for task in instances.values() {
             let is_complete = self

@@ -23,7 +23,7 @@ mod status;
 mod task_stats;
 
 use std::collections::BTreeSet;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::process::ExitCode;
 
 use anyhow::bail;
@@ -46,7 +46,6 @@ use super::confirmation::ConfirmationFlags;
 use super::definitions::ApiRefusal;
 use super::execute::{block_on_status, print};
 use super::exit_status::ExitStatusFlags;
-use super::table::LayoutFlags;
 use super::tasks::logs::OutputFlags;
 use super::{ClusterFlags, QueryFlags, plan, request};
 use crate::commands::clusters::with_cluster_flag;
@@ -91,8 +90,9 @@ pub(crate) enum ServiceCommand {
         group: Option<String>,
         #[command(flatten)]
         filter: ApplicationFilter,
-        #[command(flatten)]
-        layout: LayoutFlags,
+        /// Accepted, and without effect.
+        #[arg(long, hide = true)]
+        wide: bool,
         #[command(flatten)]
         common: QueryFlags,
     },
@@ -174,11 +174,11 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         flags: DeployFlags,
     },
-    /// List the versions of an app, newest first.
+    /// List the versions of an app with their authors and changed fields, newest first.
     Versions {
         /// Id of the app.
         app: String,
-        /// Show the author and the changed fields of each. It is the default on a terminal, without --json.
+        /// Print the author and the changed fields with --json too, which otherwise lists only the times.
         #[arg(long)]
         diff: bool,
         #[command(flatten)]
@@ -197,8 +197,6 @@ pub(crate) enum ServiceCommand {
         flags: DeployFlags,
     },
     /// Print the stdout and stderr of the instances of an app or group.
-    ///
-    /// Into a pipe, without `--all`, it prints one instance of an app: the newest, or of a failing app the one that failed last.
     Logs {
         /// Id of the app or group.
         app: String,
@@ -257,9 +255,9 @@ async fn execute(command: &ServiceCommand) -> anyhow::Result<ExitCode> {
         ServiceCommand::List {
             group,
             filter,
-            layout,
+            wide: _,
             common,
-        } => list::show(common, group.as_deref(), filter.name(), layout.is_wide()).await?,
+        } => list::show(common, group.as_deref(), filter.name()).await?,
         ServiceCommand::Status { app, common } => status::show(common, app).await?,
         ServiceCommand::Endpoints { app, common } => endpoints::show(common, app).await?,
         ServiceCommand::Versions { app, diff, common } => show_versions(app, *diff, common).await?,
@@ -403,21 +401,12 @@ async fn wipe(
 }
 
 async fn show_versions(app: &str, diff: bool, common: &QueryFlags) -> anyhow::Result<()> {
-    if diff || (!common.json && std::io::stdout().is_terminal()) {
-        let path = request::path_below(regency_api::routes::VERSIONS, app)?;
-        match request::send_and_print(common, Method::GET, &path, None, plan::history).await {
-            // Earlier masters lack the route, so fall back to the plain list. Any other cause fails that request too.
-            Err(_) if !diff => {}
-            result => return result,
-        }
+    if common.json && !diff {
+        let api = MarathonClient::connect(&common.masters).await?;
+        return print(json!(api.versions(app).await?));
     }
-    let api = MarathonClient::connect(&common.masters).await?;
-    let versions = api.versions(app).await?;
-    if common.json {
-        print(json!(versions))
-    } else {
-        print(versions.join("\n"))
-    }
+    let path = request::path_below(regency_api::routes::VERSIONS, app)?;
+    request::send_and_print(common, Method::GET, &path, None, plan::history).await
 }
 
 /// Returns what the requests would change. Warns about each app that needs `--force` because a deployment in progress

@@ -16,7 +16,7 @@ use crate::commands::clusters::with_cluster_flag;
 use crate::commands::definitions::ApiRefusal;
 use crate::commands::execute::print;
 use crate::commands::table::{table, unwrapped_table};
-use crate::commands::terminal::{agent_name, deployment_name, shows_short_ids};
+use crate::commands::terminal::{agent_name, deployment_name};
 
 /// Maximum number of versions that are printed; `regency service versions` lists all.
 const VERSIONS_MAX: usize = 5;
@@ -53,8 +53,7 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
     match api.get::<Value>(&path, APP_FIELD).await {
         Ok(json) => show_app(common, &api, id, json).await,
         Err(error) if ApiRefusal::unknown_app(&error).is_some() && api.is_group(id).await? => {
-            let is_wide = true;
-            super::list::show(common, Some(id), None, is_wide).await
+            super::list::show(common, Some(id), None).await
         }
         Err(app_error) => match api
             .get::<Value>(&v2_path("deployments", id), WHOLE_BODY)
@@ -100,12 +99,8 @@ async fn show_app(
             json!({"app": json, "waiting": waiting, "versions": versions, "autoscale": autoscale}),
         );
     }
-    // This history has the numbers of the versions, such as `v3`. Without it, versions are shown as their times.
-    let numbered = if shows_short_ids() {
-        api.history(&app).await?
-    } else {
-        Vec::new()
-    };
+    // This history has the numbers of the versions, such as `v3`.
+    let numbered = api.history(&app).await?;
     let versions: Vec<VersionSummary> = serde_json::from_value(versions.into())?;
     let mut sections = vec![summary_table(&app, &json, waiting)];
     if !app.tasks.is_empty() {
@@ -198,11 +193,7 @@ fn instances_table(app: &App, numbered: &[AppVersion]) -> String {
         [
             task.short_id().to_owned(),
             state(task),
-            if shows_short_ids() {
-                format!("{} ({})", task.host, agent_name(&task.slave_id))
-            } else {
-                task.host.to_string()
-            },
+            format!("{} ({})", task.host, agent_name(&task.slave_id)),
             ports.join(","),
             numbered
                 .iter()
@@ -210,15 +201,7 @@ fn instances_table(app: &App, numbered: &[AppVersion]) -> String {
                 .map_or(version, |it| format!("v{}", it.number)),
         ]
     });
-    let version_heading = if numbered.is_empty() {
-        "version"
-    } else {
-        "started as"
-    };
-    unwrapped_table(
-        ["instance", "state", "host", "ports", version_heading],
-        rows,
-    )
+    unwrapped_table(["instance", "state", "host", "ports", "started as"], rows)
 }
 
 fn failures_table(app: &App) -> Option<String> {

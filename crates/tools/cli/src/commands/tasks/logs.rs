@@ -43,8 +43,8 @@ pub(crate) struct Flags {
 /// Flags of `regency logs` and `regency service logs`.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct OutputFlags {
-    /// Print all instances of the app, each line behind the id of its instance. It is the default on a terminal.
-    #[arg(short, long)]
+    /// Take the name for that of an app or group. Their instances are all printed without it too.
+    #[arg(short, long, hide = true)]
     all: bool,
 
     /// Keep printing new output: of one task until it ends; of all instances through upgrades, until the app is removed.
@@ -61,14 +61,6 @@ pub(crate) struct OutputFlags {
 
     #[command(flatten)]
     pub(crate) masters: ClusterFlags,
-}
-
-impl OutputFlags {
-    /// Whether the name of an app selects all its instances. In a pipe it does so only with `--all`: scripts expect the
-    /// unchanged output of one instance, which ends when that instance does.
-    pub(crate) fn selects_all_instances(&self) -> bool {
-        self.all || std::io::stdout().is_terminal()
-    }
 }
 
 /// Copies the stdout and stderr of tasks to those of this process.
@@ -93,7 +85,7 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
     .await;
     let task_result = search_result.and_then(|tasks| select_one_task(tasks, name));
     let may_mean_app = match &task_result {
-        Ok(task) => task.is_instance() && output.selects_all_instances(),
+        Ok(task) => task.is_instance(),
         // The request to the masters failed, which is reported below.
         Err(error) if error.is::<CallError>() => false,
         // The name matches no task or several, as that of a group or of an app with many instances does.
@@ -134,7 +126,7 @@ async fn show_task(
         Ok(()) if flags.follow && task.is_instance() && std::io::stderr().is_terminal() => {
             let app = task_owner(task.id());
             Ok(print_to_stderr(with_cluster_flag(format!(
-                "--- the instance has ended; 'regency logs --all -f {app}' follows its successors"
+                "--- the instance has ended; 'regency logs -f {app}' follows its successors"
             )))?)
         }
         // `Closed`: the program that reads this output, such as `head`, needs no more.

@@ -5,7 +5,7 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use regency_api::{names, short_id};
+use regency_api::names;
 use regency_operator::OperatorClient;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ use crate::commands::clusters::with_cluster_flag;
 use crate::commands::execute::{self, print, print_to_stderr};
 use crate::commands::request::get_agents;
 use crate::commands::table::{table, unwrapped_table};
+use crate::commands::terminal::{agent_name, task_name};
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -105,20 +106,12 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         .unwrap_or_default();
     let rows = tasks.iter().map(|task| row(task, &hostnames, now));
     let header = ["task", "state", "for", "host", "framework"];
+    // In a pipe each task stays on one line, for grep.
     print(if std::io::stdout().is_terminal() {
-        table(
-            header,
-            rows.zip(&tasks)
-                .map(|(row, task)| with_short_ids(row, task)),
-        )
+        table(header, rows)
     } else {
         unwrapped_table(header, rows)
     })
-}
-
-fn with_short_ids([id, state, age, host, framework]: [String; 5], task: &Task) -> [String; 5] {
-    let host = format!("{host} ({})", short_id::agent(&task.agent_id.value));
-    [short_id::task(&id), state, age, host, framework]
 }
 
 /// The lists of GET_TASKS with the wanted tasks, each with all its fields.
@@ -165,10 +158,14 @@ fn row(task: &Task, hostnames: &BTreeMap<String, String>, now: Duration) -> [Str
     });
     let message = message.filter(|_| task.has_ended() && state != "finished");
     [
-        task.task_id.value.clone(),
+        task_name(task.id()),
         message.map_or(state.clone(), |message| format!("{state}: {message}")),
         age.unwrap_or_else(|| "-".to_owned()),
-        hostnames.get(agent).unwrap_or(agent).clone(),
+        format!(
+            "{} ({})",
+            hostnames.get(agent).unwrap_or(agent),
+            agent_name(agent)
+        ),
         task.framework_id.value.clone(),
     ]
 }
@@ -220,7 +217,10 @@ mod tests {
         };
         let hostnames = BTreeMap::from([("a".to_owned(), "host1".to_owned())]);
         let row = |state| row(&task(state), &hostnames, Duration::from_secs(165));
-        assert_eq!(row("TASK_RUNNING"), ["t", "running", "1m 4s", "host1", "f"]);
+        assert_eq!(
+            row("TASK_RUNNING"),
+            ["t", "running", "1m 4s", "host1 (a)", "f"]
+        );
         assert_eq!(
             row("TASK_FAILED")[1],
             "failed: Command exited with status 7"
