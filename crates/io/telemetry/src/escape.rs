@@ -7,9 +7,11 @@ use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
-/// Controls, separators of lines, and the characters that reorder text (Unicode Standard Annex #9).
+/// Controls, separators of lines, the characters that reorder text (Unicode Standard Annex #9), and the invisible ones
+/// that come with pasted text: the zero-width space and the byte-order mark.
 fn is_special(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    c.is_control()
+        || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{200b}' | '\u{feff}')
 }
 
 fn escape(text: &str, is_escaped: impl Fn(char) -> bool) -> Cow<'_, str> {

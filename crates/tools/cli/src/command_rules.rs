@@ -7,7 +7,7 @@ use clap::{Arg, Command};
 use crate::commands::completions::name_kinds;
 use crate::errors::ErrorFormat;
 use crate::reference::{arguments, flatten};
-use crate::{LOGGING_COMMANDS, help, input, synonyms};
+use crate::{LOGGING_COMMANDS, help, innermost_subcommand, synonyms};
 
 /// Commands with subcommands whose names have no plural.
 const UNCOUNTABLE: [&str; 4] = ["chaos", "explain", "raft", "tls"];
@@ -36,7 +36,7 @@ const FLAG_VALUES: [(&str, Option<&str>); 8] = [
 
 fn split(line: &str) -> Vec<OsString> {
     line.split(' ')
-        .map(|it| input::trim_and_unquote(it).into())
+        .map(|it| it.trim_matches(['"', '\'']).into())
         .collect()
 }
 
@@ -47,7 +47,7 @@ fn resolve(program: &mut Command, line: &str) -> String {
     let matches = program
         .try_get_matches_from_mut(words)
         .unwrap_or_else(|error| panic!("{line}: {error}"));
-    input::innermost_subcommand(&matches).0
+    innermost_subcommand(&matches).0
 }
 
 fn flag<'a>(command: &'a Command, long: &str) -> Option<&'a Arg> {

@@ -3,8 +3,8 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
-use regency_telemetry::{LogFormat, print_error, printable_lines};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use regency_telemetry::{LogFormat, print_error, printable, printable_lines};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -92,7 +92,7 @@ fn log_format_flag(flags: &[&str]) -> Option<LogFormat> {
 }
 
 /// Prints an invalid command line, or the requested help.
-pub(crate) fn report_usage_error(error: &clap::Error, format: ErrorFormat) -> ExitCode {
+pub(crate) fn report_usage_error(mut error: clap::Error, format: ErrorFormat) -> ExitCode {
     if !error.use_stderr() {
         // Help and version. A closed pipe is the reader's decision.
         let _ = error.print();
@@ -103,6 +103,17 @@ pub(crate) fn report_usage_error(error: &clap::Error, format: ErrorFormat) -> Ex
         // The list of commands is the answer.
         let _ = error.print();
         return ExitCode::from(USAGE_ERROR);
+    }
+    // clap would drop the control characters of what it quotes.
+    for kind in [
+        ContextKind::InvalidArg,
+        ContextKind::InvalidSubcommand,
+        ContextKind::InvalidValue,
+    ] {
+        if let Some(ContextValue::String(text)) = error.get(kind) {
+            let escaped = printable(text).into_owned();
+            error.insert(kind, ContextValue::String(escaped));
+        }
     }
     format.report(&one_line(&error.to_string()), USAGE_ERROR)
 }

@@ -10,7 +10,6 @@ mod commands;
 mod errors;
 mod heap;
 mod help;
-mod input;
 mod mesos_variables;
 mod parent;
 mod program_pages;
@@ -21,7 +20,7 @@ mod synonyms;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use regency_telemetry::LogFormat;
 
 use self::commands::clusters::ClusterSelection;
@@ -215,6 +214,26 @@ fn command_line() -> clap::Command {
     ))
 }
 
+/// Makes an empty variable count as not set, because scripts and units leave variables out that way.
+fn without_empty_variables(command: clap::Command) -> clap::Command {
+    command
+        .mut_args(|flag| match flag.get_env().and_then(std::env::var_os) {
+            Some(value) if value.is_empty() => flag.env(None),
+            _ => flag,
+        })
+        .mut_subcommands(without_empty_variables)
+}
+
+/// The name of the innermost subcommand, such as `service list`, and its arguments.
+fn innermost_subcommand(mut matches: &ArgMatches) -> (String, &ArgMatches) {
+    let mut words = Vec::new();
+    while let Some((word, inner)) = matches.subcommand() {
+        words.push(word);
+        matches = inner;
+    }
+    (words.join(" "), matches)
+}
+
 fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
     if args
@@ -224,8 +243,8 @@ fn main() -> ExitCode {
         // One small process per task: no flags, no logging, no runtime of many threads.
         return regency_agent::shim::main(args);
     }
-    let command = help::with_short_help(input::with_normalized_variables(command_line()));
-    let mut arguments: Vec<_> = input::normalize_arguments(std::env::args_os()).collect();
+    let command = help::with_short_help(without_empty_variables(command_line()));
+    let mut arguments: Vec<_> = std::env::args_os().collect();
     // For example, `agent list` becomes `agents list`.
     synonyms::resolve_process_noun(&command, &mut arguments);
     // `MESOS_*` variables become further flags. An error in them is reported below, after errors of usage.
@@ -246,7 +265,7 @@ fn main() -> ExitCode {
         });
     let (program, selection) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return errors::report_usage_error(&error, error_format()),
+        Err(error) => return errors::report_usage_error(error, error_format()),
     };
     let variables = match variables {
         Ok(variables) => variables,

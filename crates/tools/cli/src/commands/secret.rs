@@ -8,6 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::Method;
 use regency_api::routes::{REENCRYPT_SECRETS, SECRETS};
 use regency_api::secrets::{SecretList, SecretValue};
+use regency_runtime::text;
 use serde_json::json;
 
 use super::QueryFlags;
@@ -92,11 +93,7 @@ async fn set(name: &str, raw: bool, common: &QueryFlags) -> anyhow::Result<()> {
     } else {
         read_input()?
     };
-    let value = if raw {
-        &input
-    } else {
-        without_line_end(&input)
-    };
+    let value = if raw { input } else { without_line_end(input) };
     ensure!(
         raw || !value.is_empty(),
         "standard input is empty; add --raw to store an empty value"
@@ -108,7 +105,7 @@ async fn set(name: &str, raw: bool, common: &QueryFlags) -> anyhow::Result<()> {
         )?;
     }
     let body = json!(SecretValue {
-        data: BASE64_STANDARD.encode(value)
+        data: BASE64_STANDARD.encode(&value)
     });
     send_and_print(
         common,
@@ -167,15 +164,17 @@ fn read_single_line() -> anyhow::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// Strips a single line of text of its line end and byte order mark, which `echo` and editors add and which are no part
-/// of a password. Any other input is returned unchanged.
-fn without_line_end(input: &[u8]) -> &[u8] {
-    let line = str::from_utf8(input).ok().map(|it| {
-        it.trim_start_matches('\u{feff}')
-            .trim_end_matches(['\r', '\n'])
-    });
-    line.filter(|it| !it.contains(['\r', '\n', '\0']))
-        .map_or(input, str::as_bytes)
+/// The text of a single line in UTF-8, without the line end that `echo` and editors add. Any other input is returned
+/// unchanged, since a binary key may begin like UTF-16.
+fn without_line_end(input: Vec<u8>) -> Vec<u8> {
+    if str::from_utf8(&input).is_ok()
+        && let Ok(text) = text::decode_text(&input)
+        && let line = text.trim_end_matches(['\r', '\n'])
+        && !line.contains(['\r', '\n', '\0'])
+    {
+        return line.into();
+    }
+    input
 }
 
 fn describe_stored(list: &SecretList, n_bytes: usize) -> String {
@@ -215,10 +214,10 @@ mod tests {
     #[test]
     fn only_a_single_line_of_text_loses_its_line_end() {
         for line in [" a ", " a \n", "\u{feff} a \r\n"] {
-            assert_eq!(without_line_end(line.as_bytes()), b" a ");
+            assert_eq!(without_line_end(line.into()), b" a ");
         }
-        for other in [&b"a\nb\n"[..], b"\xff\n", b"\0\n"] {
-            assert_eq!(without_line_end(other), other);
+        for other in [&b"a\nb\n"[..], b"\xff\n", b"\0\n", b"\xff\xfea\0"] {
+            assert_eq!(without_line_end(other.into()), other);
         }
     }
 }

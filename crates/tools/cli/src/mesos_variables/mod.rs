@@ -13,7 +13,6 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 
 use self::unsupported::UnsupportedSetting;
-use crate::input::trim_and_unquote;
 
 const PREFIX: &str = "MESOS_";
 const MASTER_AND_AGENT: &[&str] = &["master", "agent"];
@@ -87,7 +86,7 @@ impl MesosVariables {
             && let Some(command) = program.find_subcommand(name)
         {
             for (variable, value) in &environment {
-                variables.add(command, flags, variable, trim_and_unquote(value))?;
+                variables.add(command, flags, variable, value)?;
             }
         }
         Ok(variables)
@@ -202,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_restricting_variable_becomes_a_flag_unless_the_flag_is_given() {
-        let environment = "ACLS='/a' authenticate_http_readwrite=1 AUTHENTICATE=true CREDENTIALS=/c PORT=1 SANDBOX=/s \
+        let environment = "ACLS=/a authenticate_http_readwrite=1 AUTHENTICATE=true CREDENTIALS=/c PORT=1 SANDBOX=/s \
                            WHITELIST=* ISOLATION=process RESOURCES=cpus:1";
         let master = read("regency master --credentials /own", environment).unwrap();
         let expected = [

@@ -137,6 +137,14 @@ fn check_piped_text(shell: &Shell) {
     assert!(output.contains("v1"), "{output}");
 }
 
+/// What follows `--` reaches the task as it was typed.
+fn check_arguments_of_a_task(shell: &Shell) {
+    let arguments = ["\r", "next", "HTTP/1.0\r", "\u{feff}id", "", "'quoted'"];
+    let line = format!("run --cpus 0.1 -- printf <%s> {}", arguments.join(" "));
+    let expected = arguments.map(|it| format!("<{it}>")).concat();
+    assert_eq!(shell.succeed(&line, ""), expected);
+}
+
 fn check_suggestions(shell: &Shell) {
     let expected = "'regency service status /web --cluster west'";
     shell.fail("service logs web nope --cluster west", "", expected);
@@ -279,6 +287,7 @@ async fn commands_act_on_the_named_clusters_or_fail() {
     check_logs_through_an_upgrade(&shell, &east.dir.join("followed"));
     check_apps(&shell);
     check_piped_text(&shell);
+    check_arguments_of_a_task(&shell);
     check_suggestions(&shell);
     check_placed_run(&shell);
     check_completion(&shell);

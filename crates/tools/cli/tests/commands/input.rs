@@ -1,4 +1,4 @@
-//! Tests of untidy input: empty or quoted environment variables, carriage returns, log level aliases, pasted URLs.
+//! Tests of untidy input: empty environment variables, stray characters, log level aliases, pasted URLs.
 
 use std::process::Output;
 
@@ -32,9 +32,47 @@ fn assert_refused(args: &[&str], variables: &[(&str, &str)], status: i32, parts:
 
 #[test]
 fn a_variable_with_nothing_in_it_is_not_set() {
-    for empty in ["", "\"\"", "\r"] {
-        let logs = [("REGENCY_LOG", empty), ("REGENCY_LOG_FORMAT", empty)];
-        assert!(regency(&["version\r"], &logs).status.success(), "{empty:?}");
+    let logs = [("REGENCY_LOG", ""), ("REGENCY_LOG_FORMAT", "")];
+    assert!(regency(&["version"], &logs).status.success());
+    assert_refused(
+        &["discovery"],
+        &[("REGENCY_MASTERS", "")],
+        2,
+        &["not provided", "--masters"],
+    );
+}
+
+#[test]
+fn a_stray_character_reaches_the_parser_and_is_escaped_in_its_error() {
+    for (stray, escaped) in [
+        ("\r", r"\u000d"),
+        ("\x1b", r"\u001b"),
+        ("\u{200b}", r"\u200b"),
+        ("\u{feff}", r"\ufeff"),
+        ("\"", "\""),
+    ] {
+        for args in [
+            &["version"][..],
+            &["version", "--json"],
+            &["service", "scale", "web", "2"],
+        ] {
+            let (last, others) = args.split_last().expect("a word");
+            let word = format!("{last}{stray}");
+            assert_refused(
+                &[others, &[&word]].concat(),
+                &[],
+                2,
+                &[&format!("'{last}{escaped}'")],
+            );
+        }
+        let file = format!("{stray}absent.pem{stray}");
+        let variables = [("REGENCY_TLS_CA", file.as_str())];
+        assert_refused(
+            &["ps"],
+            &variables,
+            1,
+            &[&format!("{escaped}absent.pem{escaped}")],
+        );
     }
 }
 

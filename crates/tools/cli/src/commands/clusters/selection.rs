@@ -76,7 +76,7 @@ pub(crate) struct ClusterSelection {
 impl ClusterSelection {
     /// `None` without `--cluster`, and for commands such as `chaos run`, whose `--cluster` selects no peer.
     pub(crate) fn from_matches(matches: &ArgMatches) -> Result<Option<Self>, clap::Error> {
-        let (command, matches) = crate::input::innermost_subcommand(matches);
+        let (command, matches) = crate::innermost_subcommand(matches);
         if !matches.ids().any(|id| id == "cluster_names") {
             return Ok(None);
         }

@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use crate::commands::ClusterFlags;
 use crate::commands::execute::print;
-use crate::input;
+use crate::{innermost_subcommand, without_empty_variables};
 
 /// The shell accepts no key while a request lasts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,14 +51,15 @@ pub(super) async fn complete(program: Command, words: &[String]) -> anyhow::Resu
     else {
         return Ok(());
     };
+    // The shell passes the words as they are typed, with their quotes.
     let line = earlier_words
         .iter()
-        .map(|it| input::trim_and_unquote(it))
+        .map(|it| it.trim_matches(['"', '\'']))
         .chain([CURSOR]);
-    let matches = input::with_normalized_variables(program)
+    let matches = without_empty_variables(program)
         .ignore_errors(true)
         .try_get_matches_from(line)?;
-    let (command, matches) = input::innermost_subcommand(&matches);
+    let (command, matches) = innermost_subcommand(&matches);
     let verb = command.rsplit(' ').next().unwrap_or_default();
     for kind in name_kinds(verb, argument_at_cursor(matches).unwrap_or_default()) {
         let client = ClusterFlags::from_arg_matches(matches)?.client()?;
