@@ -1,4 +1,4 @@
-"""The comparison of a program with the recorded interfaces of the releases, and their recording."""
+"""The comparison of a program with the recorded interface of the previous release, and its recording."""
 
 import re
 import subprocess
@@ -12,24 +12,10 @@ from harness.local_cluster import LocalCluster
 from harness.workspace import workspace
 from session import Session
 
-# A file has the facts that its release has added.
+# It has one interface, named after its release.
 FIXTURES = CHECKOUT / "chaos-tests/support/fixtures"
 # Only what this many sessions agree on is recorded. That leaves out ids, and what depends on timing.
 RECORDED_SESSIONS = 3
-# Facts of one release that contradict another, and were wrong.
-WRONG_RESULTS: Interface = {
-    # 0.3.0 ignored the filter, and listed the tasks of jobs too.
-    "regency ps --framework marathon --json": {
-        ".completed_tasks[].kill_policy.grace_period.nanoseconds number",
-        '.completed_tasks[].state "TASK_FAILED"',
-        '.completed_tasks[].state "TASK_FINISHED"',
-        '.completed_tasks[].statuses[].state "TASK_FAILED"',
-        '.completed_tasks[].statuses[].state "TASK_FINISHED"',
-    },
-    # 0.4.0 started a job without retries again, and repeated the number of the attempt.
-    "the job once after a drain": {"its run has succeeded", 'REGENCY_ATTEMPT was ["1", "1"]'},
-    "the job retried after a drain": {'REGENCY_ATTEMPT was ["1", "1"]'},
-}
 # Commands with `--json` that the session leaves out, by what they would need.
 NOT_VISITED = {
     "further masters": "members add, members promote, members remove, members replace, members transfer-leader",
@@ -41,14 +27,6 @@ NOT_VISITED = {
     "an OpenID provider": "login, logout",
     "a cluster of their own": "local, chaos run, chaos replay",
 }
-
-
-def promised_facts() -> Interface:
-    promised: Interface = {}
-    for file in FIXTURES.glob("*.interface"):
-        for subject, of_release in facts.read(file).items():
-            promised.setdefault(subject, set()).update(of_release)
-    return facts.difference(promised, WRONG_RESULTS)
 
 
 def run_session(program: str, promised: Interface) -> Session:
@@ -71,10 +49,6 @@ def unvisited_commands(seen: Interface) -> list[str]:
 
 def record(program: str) -> int:
     version = subprocess.check_output([program, "--version"], text=True).split()[1]
-    file = FIXTURES / f"{version}.interface"
-    if file.exists():
-        sys.exit(f"error: {file} exists; to add steps, remove the files of all releases and record them in order")
-    earlier = promised_facts()
     first, *others = (run_session(program, {}) for _ in range(RECORDED_SESSIONS))
     for subject, failure in first.failures.items():
         print(f"{version} has no `{subject}`: {failure.splitlines()[0]}")
@@ -82,19 +56,22 @@ def record(program: str) -> int:
         subject: facts.without_implied(found.intersection(*(it.seen.get(subject, ()) for it in others)))
         for subject, found in first.seen.items()
     }
-    facts.write(file, facts.difference(agreed, earlier))
+    for earlier in FIXTURES.glob("*.interface"):
+        earlier.unlink()
+    facts.write(FIXTURES / f"{version}.interface", agreed)
     return 0
 
 
 def check(program: str) -> int:
-    promised = promised_facts()
+    [file] = FIXTURES.glob("*.interface")
+    promised = facts.read(file)
     session = run_session(program, promised)
     faults = [f"`{subject}` failed with {failure}" for subject, failure in session.failures.items()]
     for subject, lost in facts.difference(promised, session.seen).items():
         faults.append("\n    ".join([f"`{subject}` no longer gives:", *sorted(lost)]))
     faults += [f"no step runs `{command} --json`" for command in unvisited_commands(session.seen)]
     # A summary of the gate has only the first line.
-    assert not faults, "scripts for a release would break: " + "\n".join(faults)
+    assert not faults, f"scripts for {file.stem} would break: " + "\n".join(faults)
     print(f"{sum(map(len, promised.values()))} facts of {len(promised)} commands, routes and tasks hold")
     return 0
 

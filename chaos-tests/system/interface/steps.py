@@ -1,4 +1,4 @@
-"""The steps of the session. Each release runs the same ones, so add steps and change none."""
+"""The steps of the session. The previous release has run the same ones, so record it again after changing one."""
 
 import json
 import re
@@ -153,6 +153,7 @@ def reads(session: Session) -> None:
     task = session.master.get("/v2/apps/shop/web/tasks")["tasks"][0]
     session.names |= {"task": task["id"], "agent": task["slaveId"], "version": task["version"]}
     session.names |= {"app": "shop/web", "group": "shop", "job": "long", "schedule": "yearly", "name": "batch"}
+    until("the load is sampled", lambda: session.master.get("/regency/autoscale/scaled")["samples"])
     listed = re.findall(r"^\| `GET (\S+)`", (CHECKOUT / "docs/reference/routes.md").read_text(), re.MULTILINE)
     for path in [
         *(it.replace("autoscale/{app}", "autoscale/scaled") for it in listed if not ROUTES_APART.fullmatch(it)),
