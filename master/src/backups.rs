@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use regency_state::{FEATURE_LEVEL_ORPHANS, State};
+use regency_state::{FEATURE_LEVEL_FLOOR, State};
 use regency_types::WallTime;
 use regency_workload::Unrestricted;
 use regency_workload::document::{self, DocumentKind};
@@ -14,7 +14,7 @@ use crate::{secrets, tokens};
 
 pub(crate) const KEY: &str = "settings/last-backup";
 pub(crate) const KIND: DocumentKind =
-    DocumentKind::new::<LastBackup>(KEY, Store::Settings, FEATURE_LEVEL_ORPHANS);
+    DocumentKind::new::<LastBackup>(KEY, Store::Settings, FEATURE_LEVEL_FLOOR);
 
 /// The newest backup that a client has reported as stored.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -39,17 +39,14 @@ impl LastBackup {
     }
 }
 
-/// The age of the last backup; without one, that of the cluster. `None` if the cluster cannot record backups yet.
-pub(crate) fn age(state: &State, now: WallTime) -> Option<Duration> {
+/// The age of the last backup; without one, that of the cluster.
+pub(crate) fn age(state: &State, now: WallTime) -> Duration {
     let age_ms = match LastBackup::from_state(state) {
         Some(backup) => now.0.saturating_sub(backup.saved_ms),
         // Cluster time counts from the creation of the cluster.
         None => state.now().0,
     };
-    if state.feature_level() < KIND.feature_level {
-        return None;
-    }
-    Some(Duration::from_millis(age_ms))
+    Duration::from_millis(age_ms)
 }
 
 /// The counts of what users have stored in a state.

@@ -11,7 +11,7 @@ use regency_api::tokens::{TokenRequest, TokenStatus};
 use regency_auth::{IssuedTokens, SecretDigest};
 use regency_raft_store::Consensus;
 use regency_runtime::Clock;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_SECRETS, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_FLOOR, State};
 use regency_types::WallTime;
 use regency_workload::document::DocumentKind;
 use regency_workload::store::Store;
@@ -19,9 +19,8 @@ use regency_workload::{Error, Violations, document};
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "tokens/";
-/// Tokens came with the same feature level as secrets.
 pub(crate) const KIND: DocumentKind =
-    DocumentKind::new::<StoredToken>(PREFIX, Store::Tokens, FEATURE_LEVEL_SECRETS);
+    DocumentKind::new::<StoredToken>(PREFIX, Store::Tokens, FEATURE_LEVEL_FLOOR);
 const ID_CHARS: usize = 12;
 const TEXT_BYTES_MAX: usize = 200;
 /// Expired tokens that one creation removes.
@@ -35,7 +34,7 @@ pub(crate) struct StoredToken {
     description: String,
     expires_ms: u64,
     author: Option<String>,
-    /// From feature level 23 on.
+    /// Set for the token of a login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) login: Option<LoginIdentity>,
 }
@@ -165,7 +164,6 @@ impl StoredToken {
         now: WallTime,
         n_max: usize,
     ) -> Result<Vec<DocumentWrite>, Error> {
-        Error::require_level("a token", FEATURE_LEVEL_SECRETS, state.feature_level())?;
         if valid(state, now).count() >= n_max {
             return Err(Error::Forbidden(format!(
                 "there are {n_max} tokens, as many as --tokens-max allows; revoke one"

@@ -2,17 +2,10 @@
 
 use std::fmt::Display;
 
-use regency_state::{Audited, Command, FEATURE_LEVEL_ACCESS, ResourceOperation, State};
+use regency_state::{Audited, Command, ResourceOperation};
 
-/// Wraps an operator's command with its audit record, if the feature level allows that.
-pub(crate) fn with_audit_record(
-    state: &State,
-    principal: Option<&str>,
-    command: Command,
-) -> Command {
-    if state.feature_level() < FEATURE_LEVEL_ACCESS {
-        return command;
-    }
+/// Wraps an operator's command with its audit record.
+pub(crate) fn with_audit_record(principal: Option<&str>, command: Command) -> Command {
     let (action, object) = describe(&command);
     Command::Audited(Audited {
         principal: principal.map(str::to_owned),

@@ -11,13 +11,12 @@ use regency_api::tokens::{CreatedToken, TokenRequest, TokenStatus};
 use regency_auth::SecretDigest;
 use regency_auth::sign_on::{LoginRule, Provider, RuleMismatch, SignOn};
 use regency_oidc::{TokenFault, UnverifiedToken, VerificationError};
-use regency_state::FEATURE_LEVEL_DELIVERY;
 use regency_workload::Error;
 use regency_workload::store::Store;
 use serde_json::{Value, json};
 
 use super::tokens::principal_warning;
-use super::workload::{RequestContext, WorkloadError, WritePlan, WriteRules};
+use super::workload::{RequestContext, WorkloadError, WritePlan};
 use crate::tokens::{self, StoredToken};
 use crate::workload::WorkloadRights;
 
@@ -120,11 +119,7 @@ async fn issue(
     let identity = status.login.clone().unwrap_or_default();
     let object = format!("{} {} {}", status.id, identity.issuer, identity.subject);
     let share = rule.tokens_max;
-    let rules = WriteRules {
-        required_feature: Some(("logins", FEATURE_LEVEL_DELIVERY)),
-        ..Store::Tokens.into()
-    };
-    let write = request.write(rules, move |RequestContext { cx, .. }, base| {
+    let write = request.write(Store::Tokens, move |RequestContext { cx, .. }, base| {
         let now = cx.clock.wall();
         let mut writes = Vec::new();
         // An attempt whose outcome was unknown may have stored it.

@@ -13,7 +13,7 @@ use regency_auth::{Action, operation};
 use regency_jobs::RunKey;
 use regency_services::PathId;
 use regency_services::restore::{release_writes, released_apps};
-use regency_state::{AtomicBatch, Command, FEATURE_LEVEL_ORPHANS};
+use regency_state::{AtomicBatch, Command};
 use regency_workload::Error;
 use regency_workload::restore::{self, DrainRelease, HoldRelease};
 use regency_workload::store::Store;
@@ -62,12 +62,6 @@ fn plan_release(
     drains: Option<DrainRelease>,
     bytes_max: usize,
 ) -> Result<WritePlan<RestoreChanges>, Error> {
-    // Holds were added at the same level as orphans.
-    Error::require_level(
-        "a release",
-        FEATURE_LEVEL_ORPHANS,
-        base.state.feature_level(),
-    )?;
     let mut release = drains.map_or_else(HoldRelease::default, |mode| {
         restore::release(&base.state, mode, base.now)
     });

@@ -11,7 +11,7 @@ use regency_api::scaling::{AutoscaleStatus, DrainList, DrainRequest, DrainStatus
 use regency_auth::{Action, operation};
 use regency_services::{PathId, evacuation};
 use regency_state::model::Evacuation;
-use regency_state::{Command, DocumentWrite, FEATURE_LEVEL_AUTOSCALING, SetEvacuation, State};
+use regency_state::{Command, DocumentWrite, SetEvacuation, State};
 use regency_types::AgentId;
 use regency_workload::store::Store;
 use regency_workload::{Error, Rights as _};
@@ -159,11 +159,6 @@ pub(super) async fn drain(request: RequestContext) -> Reply<DrainList> {
     let write = request.write(Store::Scaling, move |request, base| {
         let state = &base.state;
         let id = request.path_value("agent_id");
-        Error::require_level(
-            "a gentle drain",
-            FEATURE_LEVEL_AUTOSCALING,
-            state.feature_level(),
-        )?;
         let agent = AgentId::new(id)
             .ok()
             .filter(|agent| state.agent(agent).is_some())

@@ -15,7 +15,7 @@ use regency_api::clusters::{ClusterEntry, ClusterSummary};
 use regency_api::routes;
 use regency_http::Http;
 use regency_runtime::sockets::SocketShare;
-use regency_state::FEATURE_LEVEL_CLUSTERS;
+use regency_state::FEATURE_LEVEL_FLOOR;
 use regency_telemetry::printable;
 use regency_tls::{Files, KeyFiles, Mode, Tls};
 use tokio::sync::watch;
@@ -154,7 +154,7 @@ impl PeerLink {
     }
 
     /// Checks that the last poll succeeded: the peer has the expected name and feature level. Nothing may be forwarded
-    /// to a peer below that level, which would give the user the rights of this cluster's certificate.
+    /// to a peer below the floor, which might give the user the rights of this cluster's certificate.
     pub(crate) async fn check_usable(&self) -> anyhow::Result<()> {
         let mut changes = self.health.subscribe();
         // A recent failure may be only a failover, so wait for it to end or to persist.
@@ -205,7 +205,7 @@ impl PeerLink {
         }
         regency_workload::Error::require_level(
             "a peer",
-            FEATURE_LEVEL_CLUSTERS,
+            FEATURE_LEVEL_FLOOR,
             summary.feature_level,
         )?;
         Ok(summary)

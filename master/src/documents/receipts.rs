@@ -10,7 +10,7 @@ use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use regency_auth::SecretDigest;
 use regency_state::model::Document;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_SHARED_STORE, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_FLOOR, State};
 use regency_types::{ClusterTime, DurationMs};
 use regency_workload::document::{self, DocumentKind};
 use regency_workload::store::Store;
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(crate) const KIND: DocumentKind =
-    DocumentKind::new::<Receipt>("receipts/", Store::Settings, FEATURE_LEVEL_SHARED_STORE);
+    DocumentKind::new::<Receipt>("receipts/", Store::Settings, FEATURE_LEVEL_FLOOR);
 
 const LIFETIME: DurationMs = DurationMs::from_secs(10 * 60);
 /// Receipts are sharded by this many leading digits. A new one evicts only within its shard, so it reads few others.
@@ -112,16 +112,13 @@ impl RequestIdentity {
         writes
     }
 
-    /// `None` if the cluster does not support receipts yet, or the receipt is too large even without the result.
+    /// `None` if the receipt is too large even without the result.
     fn receipt_write(
         &self,
         state: &State,
         now: ClusterTime,
         result: Value,
     ) -> Option<DocumentWrite> {
-        if state.feature_level() < KIND.feature_level {
-            return None;
-        }
         let put_if_fits = |result| {
             let receipt = Receipt {
                 request: self.request.clone(),
@@ -171,7 +168,6 @@ fn oldest_of_busiest_principal<'a>(
 
 #[cfg(test)]
 mod tests {
-    use regency_state::{Command, RaiseFeatureLevel};
     use regency_workload::preview::state_after;
 
     use super::*;
@@ -180,10 +176,7 @@ mod tests {
     const NOW: ClusterTime = ClusterTime(1);
 
     fn state_with(requests: impl IntoIterator<Item = RequestIdentity>) -> State {
-        let mut cluster = Cluster::new();
-        cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel {
-            level: KIND.feature_level,
-        }));
+        let cluster = Cluster::new();
         requests.into_iter().fold(cluster.state, |state, request| {
             state_after(&state, request.record(&state, NOW, Some(json!(7))))
                 .expect("they are current")

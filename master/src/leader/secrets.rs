@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use regency_state::model::Task;
-use regency_state::{Command, FEATURE_LEVEL_ACCESS, RemoveSecrets, State};
+use regency_state::{Command, RemoveSecrets, State};
 use regency_types::{FrameworkId, Generation};
 use regency_wire::v1::TaskInfo;
 
@@ -25,9 +25,6 @@ pub(crate) async fn run(leader: Arc<Leader>) {
     let mut last_checked = LastChecked::new();
     loop {
         tokio::time::sleep(PERIOD).await;
-        if leader.state().state.feature_level() < FEATURE_LEVEL_ACCESS {
-            continue;
-        }
         let (commands, newest) = removals_since(&leader.state().state, &last_checked);
         let proposals = stream::iter(commands).map(|command| leader.propose(command));
         match proposals

@@ -77,23 +77,20 @@ pub(crate) async fn run(leader: Arc<Leader>, takeover: Takeover) {
     std::future::pending().await
 }
 
-/// Proposes the record until it gets a verdict. Waits for the feature level, because older masters cannot apply it.
+/// Proposes the record until it gets a verdict.
 async fn commit_record(leader: &Leader, change: RecordLeaderChange) {
     let command = Command::RecordLeaderChange(change);
     loop {
-        let is_supported = leader.state().state.feature_level() >= command.feature_level();
-        if is_supported {
-            match leader.propose(command.clone()).await {
-                Ok(Ok(_)) => return,
-                // A retry would be refused too.
-                Ok(Err(refusal)) => {
-                    tracing::warn!(%refusal, "leader change not recorded");
-                    return;
-                }
-                // The next leader records its own change.
-                Err(ProposeError::NotLeader { .. } | ProposeError::Halted(_)) => return,
-                Err(error) => tracing::debug!(%error, "cannot record leader change yet"),
+        match leader.propose(command.clone()).await {
+            Ok(Ok(_)) => return,
+            // A retry would be refused too.
+            Ok(Err(refusal)) => {
+                tracing::warn!(%refusal, "leader change not recorded");
+                return;
             }
+            // The next leader records its own change.
+            Err(ProposeError::NotLeader { .. } | ProposeError::Halted(_)) => return,
+            Err(error) => tracing::debug!(%error, "cannot record leader change yet"),
         }
         tokio::time::sleep(RETRY_AFTER).await;
     }

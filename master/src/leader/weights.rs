@@ -14,41 +14,22 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Stores the weights if needed, and then idles until the term ends.
 pub(crate) async fn run(leader: Arc<Leader>) {
-    let mut states = leader.consensus.state();
-    loop {
-        // The state is dropped here, so that the idle task does not keep an old version in memory.
-        let (needs_weights, level) = {
-            let state = &states.get().state;
-            (
-                needs_initial_weights(state, &leader.config.weights),
-                state.feature_level(),
-            )
-        };
-        if !needs_weights {
-            return std::future::pending().await;
-        }
-        let command = command(&leader.config.weights);
-        if command.feature_level() <= level {
-            match leader.propose(command).await {
-                Ok(Ok(_)) => tracing::info!("applied weights from --weights"),
-                // A retry would be refused too.
-                Ok(Err(refusal)) => {
-                    tracing::warn!(%refusal, "weights from --weights rejected");
-                    return std::future::pending().await;
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "cannot apply weights from --weights yet");
-                    tokio::time::sleep(RETRY_AFTER).await;
-                }
+    // Each state is dropped at once, so that the idle task does not keep an old version in memory.
+    while needs_initial_weights(&leader.state().state, &leader.config.weights) {
+        match leader.propose(command(&leader.config.weights)).await {
+            Ok(Ok(_)) => tracing::info!("applied weights from --weights"),
+            // A retry would be refused too.
+            Ok(Err(refusal)) => {
+                tracing::warn!(%refusal, "weights from --weights rejected");
+                break;
             }
-        } else {
-            // Wait for the feature level to be raised.
-            let has_stopped = states.changed().await.is_err();
-            if has_stopped {
-                return std::future::pending().await;
+            Err(error) => {
+                tracing::debug!(%error, "cannot apply weights from --weights yet");
+                tokio::time::sleep(RETRY_AFTER).await;
             }
         }
     }
+    std::future::pending().await
 }
 
 /// Whether the flags have weights and the state has none.

@@ -9,15 +9,13 @@ regency_telemetry::catalogue! {
     pub(crate) const METRICS;
 
     /// Age of the state in the newest backup that `regency snapshot save` has stored; without one, for how long the
-    /// cluster has run. Absent below feature level 14.
+    /// cluster has run.
     BACKUP_AGE = "regency_master_backup_age_seconds", Gauge, Process;
 }
 
 /// The gauge, in Prometheus' text format.
-pub(crate) fn text(age: Option<Duration>) -> String {
+pub(crate) fn text(age: Duration) -> String {
     let mut text = Gauges::new(METRICS);
-    if let Some(age) = age {
-        text.write(BACKUP_AGE, [([], age.as_secs_f64())]);
-    }
+    text.write(BACKUP_AGE, [([], age.as_secs_f64())]);
     text.into_text()
 }

@@ -10,7 +10,7 @@ use crate::backups::{self, LastBackup};
 
 /// An `age_max` of zero turns the check off. Without any backup, the age of the cluster counts.
 pub(super) fn problems(state: &State, age_max: Duration) -> Option<Problem> {
-    let age = backups::age(state, state.wall())?;
+    let age = backups::age(state, state.wall());
     if age_max.is_zero() || age <= age_max {
         return None;
     }

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use regency_raft_store::ProcessReport;
 use regency_services::Unrestricted;
 use regency_state::{
-    Command, DeactivateAgent, MarkAgentUnreachable, RaiseFeatureLevel, ReregisterAgent,
-    SuspectAgents,
+    Command, DeactivateAgent, MarkAgentUnreachable, ReregisterAgent, SuspectAgents,
 };
 use regency_types::{NodeId, WallTime};
 
@@ -75,8 +74,6 @@ fn the_clock_that_differs_is_named_and_a_long_kind_is_cut() {
 #[test]
 fn a_cluster_without_a_fit_agent_is_listed_with_the_causes() {
     let mut cluster = Cluster::new();
-    let level = regency_state::FEATURE_LEVEL_ABILITIES;
-    cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
     let agents = [1, 2].map(|n| cluster.agent_at(n, &format!("10.0.0.{n}:5051"), "cpus:1"));
     let mut summaries = Vec::new();
     for (id, fault) in agents.iter().zip(["no-processes", "outbox-stalled"]) {

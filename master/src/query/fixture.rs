@@ -7,9 +7,9 @@ use regency_resources::Resources;
 use regency_state::model::{AgentSpec, Capabilities, FrameworkSpec};
 use regency_state::{
     AcceptOffers, AcknowledgeUpdate, ApplyReports, ApplyResult, BeginTerm, Command, ExecutorSpec,
-    IssueOffers, LaunchSpec, MarkAgentUnreachable, MasterInfo, OfferPlan, Operation, Outcome,
-    Proposal, RegisterAgent, ReportedUpdate, State, SubscribeFramework, SuspectAgents, TaskReport,
-    TaskSpec, UpdateFramework,
+    FEATURE_LEVEL, IssueOffers, LaunchSpec, MarkAgentUnreachable, MasterInfo, OfferPlan, Operation,
+    Outcome, Proposal, RaiseFeatureLevel, RegisterAgent, ReportedUpdate, State, SubscribeFramework,
+    SuspectAgents, TaskReport, TaskSpec, UpdateFramework,
 };
 use regency_types::{
     AgentEpoch, AgentId, BootId, ClusterId, ClusterTime, DurationMs, ExecutorId, FrameworkId,
@@ -43,8 +43,19 @@ pub(crate) fn resources(text: &str) -> Resources {
 impl Cluster {
     /// A cluster in its first term, with nothing in it.
     pub(crate) fn new() -> Self {
+        Self::at_level(FEATURE_LEVEL)
+    }
+
+    /// Like [`Self::new`], at another feature level than the newest.
+    pub(crate) fn at_level(level: u32) -> Self {
+        let mut state = State::default();
+        state.apply(&Proposal {
+            proposed_at: ClusterTime(0),
+            wall: WallTime(WALL),
+            command: Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
+        });
         let mut cluster = Self {
-            state: State::default(),
+            state,
             at: 0,
             streams: 0,
             states: Vec::new(),

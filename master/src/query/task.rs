@@ -196,7 +196,7 @@ mod tests {
 
     /// The tasks that are kept of a framework which ran twenty like this one, before and after the level is raised.
     fn completed_tasks(info: &TaskInfo) -> [Vec<std::sync::Arc<Task>>; 2] {
-        let mut cluster = Cluster::new();
+        let mut cluster = Cluster::at_level(regency_state::FEATURE_LEVEL_FIRST);
         let agent = cluster.agent(1, "cpus:4;mem:1024");
         let framework = cluster.subscribe("eng", AWARE);
         let tasks = (10..30).map(|number| {
@@ -213,7 +213,7 @@ mod tests {
         });
         cluster.launch(&framework, "eng", &agent, tasks.collect());
         let teardown = Command::TeardownFramework(TeardownFramework { framework });
-        let level = regency_state::FEATURE_LEVEL_SHARED_STORE;
+        let level = regency_state::FEATURE_LEVEL;
         [
             teardown,
             Command::RaiseFeatureLevel(regency_state::RaiseFeatureLevel { level }),

@@ -6,8 +6,7 @@ use prost::Message as _;
 use regency_auth::{Access, AccessDenied, Action, Caller};
 use regency_state::model::{FrameworkSpec, OwnedId};
 use regency_state::{
-    AcceptOffers, Command, FEATURE_LEVEL_ACCESS, InvalidOperation, LaunchSpec, Operation, SetOwner,
-    State,
+    AcceptOffers, Command, InvalidOperation, LaunchSpec, Operation, SetOwner, State,
 };
 use regency_types::FrameworkId;
 use regency_wire::v1::TaskInfo;
@@ -89,9 +88,7 @@ pub(super) fn set_owner_command(
     }
     let owned = OwnedId::Framework(framework.clone());
     let principal = caller.principal()?.to_owned();
-    // The state stores owners only from this feature level on.
-    let needs_owner =
-        state.feature_level() >= FEATURE_LEVEL_ACCESS && state.owner(&owned).is_none();
+    let needs_owner = state.owner(&owned).is_none();
     needs_owner.then_some(Command::SetOwner(SetOwner { owned, principal }))
 }
 
@@ -124,7 +121,7 @@ pub(super) fn mark_denied_operations(
             Operation::Launch(tasks) => {
                 for task in tasks {
                     if let Some(denied) = denial(task) {
-                        mark_unauthorized(state, task, &denied);
+                        mark_unauthorized(task, &denied);
                     }
                 }
             }
@@ -132,7 +129,7 @@ pub(super) fn mark_denied_operations(
                 if let Some(denied) = tasks.iter().find_map(denial) {
                     // One denied task fails its whole group.
                     for task in tasks {
-                        mark_unauthorized(state, task, &denied);
+                        mark_unauthorized(task, &denied);
                     }
                 }
             }
@@ -151,33 +148,22 @@ pub(super) fn mark_denied_operations(
     }
 }
 
-/// Marks a valid task as unauthorized, or as invalid at a feature level that lacks that variant.
-fn mark_unauthorized(state: &State, task: &mut LaunchSpec, denied: &AccessDenied) {
+/// Marks a valid task as unauthorized.
+fn mark_unauthorized(task: &mut LaunchSpec, denied: &AccessDenied) {
     let LaunchSpec::Valid(spec) = task else {
         return;
     };
-    let task_id = spec.task.to_string();
-    let agent = Some(spec.agent.clone());
-    let message = denied.to_string();
-    *task = if state.feature_level() >= FEATURE_LEVEL_ACCESS {
-        LaunchSpec::Unauthorized {
-            task_id,
-            agent,
-            message,
-        }
-    } else {
-        LaunchSpec::Invalid {
-            task_id,
-            agent,
-            message,
-        }
+    *task = LaunchSpec::Unauthorized {
+        task_id: spec.task.to_string(),
+        agent: Some(spec.agent.clone()),
+        message: denied.to_string(),
     };
 }
 
 #[cfg(test)]
 mod tests {
     use regency_state::model::Capabilities;
-    use regency_state::{Outcome, RaiseFeatureLevel, SubscribeFramework};
+    use regency_state::{Outcome, SubscribeFramework};
     use regency_types::StreamId;
 
     use super::*;
@@ -186,8 +172,6 @@ mod tests {
     #[test]
     fn a_subscription_with_another_principal_claims_nothing() {
         let mut cluster = Cluster::new();
-        let level = FEATURE_LEVEL_ACCESS;
-        cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
         let named = cluster.subscribe("batch", Capabilities::default());
         let mut spec = cluster.state.framework(&named).expect("known").spec.clone();
         spec.principal = None;

@@ -12,8 +12,8 @@ use futures::future::{join, join_all};
 use regency_raft_store::ProposeError;
 use regency_runtime::IdGenerator;
 use regency_state::{
-    AcceptOffers, ClaimChange, Command, DocumentWrite, FEATURE_LEVEL_TRANSACTIONS, LaunchSpec,
-    Operation, Outcome, Refusal, State, Transaction, Verdict,
+    AcceptOffers, ClaimChange, Command, DocumentWrite, LaunchSpec, Operation, Outcome, Refusal,
+    State, Transaction, Verdict,
 };
 use regency_types::FrameworkId;
 use regency_wire::ContentType;
@@ -134,9 +134,7 @@ impl BuiltinSession {
     async fn call_together(&self, calls: Vec<Call>) -> Result<(), SessionError> {
         let state = self.leader.state().state.clone();
         let commands = self.count_and_convert(&state, calls)?;
-        let can_share_entry =
-            commands.len() > 1 && state.feature_level() >= FEATURE_LEVEL_TRANSACTIONS;
-        if can_share_entry && self.try_as_transaction(&state, &commands).await? {
+        if commands.len() > 1 && self.try_as_transaction(&state, &commands).await? {
             return Ok(());
         }
         for chunk in commands.chunks(PROPOSALS_MAX) {

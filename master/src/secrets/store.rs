@@ -1,7 +1,7 @@
 //! The documents of secrets, `secrets/NAME`, which are a stored format.
 
 use bytes::Bytes;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_SECRETS, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_FLOOR, State};
 use regency_workload::Error;
 use regency_workload::document::{self, DocumentKind};
 use regency_workload::store::{Capacity, Owner, Store, StoreSize, StoreUsage};
@@ -12,7 +12,7 @@ use super::keyring::{Ciphertext, Keyring};
 
 const PREFIX: &str = "secrets/";
 pub(crate) const KIND: DocumentKind =
-    DocumentKind::new::<StoredSecret>(PREFIX, Store::Secrets, FEATURE_LEVEL_SECRETS);
+    DocumentKind::new::<StoredSecret>(PREFIX, Store::Secrets, FEATURE_LEVEL_FLOOR);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StoredSecret {
@@ -66,7 +66,6 @@ pub(crate) fn put(
     secret: &StoredSecret,
     capacity: Capacity,
 ) -> Result<DocumentWrite, Error> {
-    Error::require_level("a secret", FEATURE_LEVEL_SECRETS, state.feature_level())?;
     let write = document::put(state, format!("{PREFIX}{name}"), secret, None);
     let size_before = size(state);
     let new_size = StoreSize::new(1, document::size(&write));

@@ -159,7 +159,7 @@ async fn commit_stops(cx: &RoundContext, stops: Vec<StopPermission>) -> Result<b
     let commits = stops.into_iter().map(|stop| {
         let kill = Call::Kill(stop.task).into_wire(cx.leader.cluster, SERVICES, &session.framework);
         let writes = Vec::new();
-        let claims = stop.claim.into_iter().map(ClaimChange::Put).collect();
+        let claims = vec![ClaimChange::Put(stop.claim)];
         session.transact(vec![kill], writes, claims)
     });
     let mut is_any_accepted = false;

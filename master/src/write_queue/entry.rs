@@ -6,8 +6,7 @@
 use std::collections::BTreeMap;
 
 use regency_state::{
-    AtomicBatch, Audited, Command, DocumentWrite, FEATURE_LEVEL_SHARED_STORE, Proposal, Refusal,
-    State, WriteDocuments,
+    AtomicBatch, Audited, Command, DocumentWrite, Proposal, Refusal, State, WriteDocuments,
 };
 use regency_types::ClusterTime;
 use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
@@ -110,20 +109,13 @@ pub(super) struct EntryDraft {
     commands: Vec<Command>,
     audit_records: Vec<Audited>,
     bytes: usize,
-    /// The size above which the entry is full. At a feature level that allows only one change per entry, this is zero:
-    /// an empty entry accepts a change of any size, and is then full.
     bytes_max: usize,
 }
 
 impl EntryDraft {
-    pub(super) fn new(feature_level: u32, proposal_bytes_max: usize) -> Self {
-        let is_shared = feature_level >= FEATURE_LEVEL_SHARED_STORE;
+    pub(super) fn new(proposal_bytes_max: usize) -> Self {
         Self {
-            bytes_max: if is_shared {
-                BYTES_MAX.min(proposal_bytes_max / 2)
-            } else {
-                0
-            },
+            bytes_max: BYTES_MAX.min(proposal_bytes_max / 2),
             ..Self::default()
         }
     }
@@ -183,8 +175,7 @@ impl EntryDraft {
         self.audit_records.extend(change.audit);
     }
 
-    /// The entry's command; `None` if it is empty. A single change is not batched, so that it works at earlier
-    /// feature levels.
+    /// The entry's command; `None` if it is empty.
     pub(super) fn into_command(mut self) -> Option<Command> {
         if !self.writes.is_empty() {
             let writes = self.writes.into_values().collect();

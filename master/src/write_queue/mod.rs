@@ -17,7 +17,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use regency_raft_store::ProposeError;
-use regency_state::Refusal;
+use regency_state::{Command, Refusal};
 use regency_workload::store::Store;
 use tokio::sync::{mpsc, oneshot};
 
@@ -36,7 +36,7 @@ pub(crate) enum WriteFailure {
     /// The state machine refuses this change.
     Refused(Refusal),
     /// Another entry came between the plan and its commit.
-    Outdated(Refusal),
+    Outdated,
     Proposal(ProposeError),
     Panicked,
 }
@@ -184,10 +184,10 @@ async fn commit_queued_writes(
         // A panic drops the senders of all waiting requests, and each request then fails with `Panicked`.
         let (entry, remaining) = planning.await.unwrap_or_default();
         waiting = remaining;
-        let entry_verdict = match entry.draft.into_command() {
+        let entry_verdict = match entry.command {
             None => Ok(()),
             Some(command) => match source.batcher.propose(command).await {
-                Ok(verdict) => verdict.map(drop).map_err(WriteFailure::Outdated),
+                Ok(verdict) => verdict.map(drop).map_err(|_| WriteFailure::Outdated),
                 Err(error) => Err(WriteFailure::Proposal(error)),
             },
         };
@@ -205,7 +205,8 @@ fn send_verdict(reply: VerdictSender, verdict: Result<PlanBase, WriteFailure>) {
 
 #[derive(Default)]
 struct PlannedEntry {
-    draft: EntryDraft,
+    /// `None` if no request changes anything.
+    command: Option<Command>,
     /// Replies that wait for the commit. Even a refusal is valid only if the changes before it are committed.
     replies: Vec<(VerdictSender, Result<PlanBase, WriteFailure>)>,
 }
@@ -221,10 +222,7 @@ fn plan_entry(source: &PlanBaseSource, waiting: &mut VecDeque<QueuedWrite>) -> P
             return PlannedEntry::default();
         }
     };
-    let mut draft = EntryDraft::new(
-        base.state.feature_level(),
-        source.batcher.consensus().proposal_bytes_max(),
-    );
+    let mut draft = EntryDraft::new(source.batcher.consensus().proposal_bytes_max());
     let mut replies = Vec::new();
     waiting.retain(|write| !write.reply.is_closed());
     while !draft.is_full()
@@ -257,5 +255,6 @@ fn plan_entry(source: &PlanBaseSource, waiting: &mut VecDeque<QueuedWrite>) -> P
             replies.push((write.reply, verdict));
         }
     }
-    PlannedEntry { draft, replies }
+    let command = draft.into_command();
+    PlannedEntry { command, replies }
 }

@@ -57,7 +57,7 @@ pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
         };
         Command::Transaction(Transaction {
             kills: vec![kill],
-            claims: stop.claim.into_iter().map(ClaimChange::Put).collect(),
+            claims: vec![ClaimChange::Put(stop.claim)],
             ..Transaction::default()
         })
     });

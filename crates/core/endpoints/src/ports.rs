@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_api::endpoints::Vip;
 use regency_routing::VipHost;
 use regency_services::Catalog;
+use regency_state::DocumentWrite;
 use regency_state::bounds::DocumentLimits;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_DISCOVERY};
 use regency_wire::upstreams::BoundUpstream;
 use regency_workload::restore;
 use regency_workload::stable_ports::{
@@ -35,9 +35,6 @@ pub fn port_writes(
     range: PortRange,
 ) -> Vec<DocumentWrite> {
     let state = apps.newest_state();
-    if state.feature_level() < FEATURE_LEVEL_DISCOVERY {
-        return Vec::new();
-    }
     let mut table = PortTable::read(state);
     let job_upstreams: Vec<BoundUpstream> = jobs.upstreams_in_use().collect();
     let mut users: BTreeMap<u16, Vec<&BoundUpstream>> = BTreeMap::new();

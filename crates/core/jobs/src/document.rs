@@ -14,6 +14,7 @@
 
 use std::fmt;
 
+use regency_state::FEATURE_LEVEL_FLOOR;
 use regency_workload::document::{DocumentKind, JOBS_PREFIX};
 use regency_workload::store::{Store, StoreSize};
 
@@ -23,17 +24,17 @@ use crate::market::{BUDGET_BYTES_MAX, Budget, SALES_BYTES_MAX, Sale};
 use crate::run::{Run, Stderr};
 use crate::{JobId, RunKey};
 
-/// The kinds of documents of jobs, each with the feature level that introduced it.
+/// The kinds of documents of jobs.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
-    DocumentKind::new::<u64>("jobs/head", Store::Jobs, 8),
-    DocumentKind::new::<JobVersion>("jobs/job/", Store::Jobs, 8),
-    DocumentKind::new::<JobRecord>("jobs/record/", Store::Jobs, 8),
-    DocumentKind::new::<Run>("jobs/run/", Store::Jobs, 8),
-    DocumentKind::new::<Stderr>("jobs/stderr/", Store::Jobs, 8),
-    DocumentKind::new::<Budget>("jobs/budget/", Store::Jobs, 9),
-    DocumentKind::new::<Vec<Sale>>("jobs/sales/", Store::Jobs, 9),
-    DocumentKind::new::<Outbox>("jobs/outbox/", Store::Jobs, 18),
-    DocumentKind::new::<Vec<Inbox>>("jobs/inbox/", Store::Jobs, 18),
+    DocumentKind::new::<u64>("jobs/head", Store::Jobs, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<JobVersion>("jobs/job/", Store::Jobs, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<JobRecord>("jobs/record/", Store::Jobs, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Run>("jobs/run/", Store::Jobs, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Stderr>("jobs/stderr/", Store::Jobs, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Budget>("jobs/budget/", Store::Jobs, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Vec<Sale>>("jobs/sales/", Store::Jobs, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Outbox>("jobs/outbox/", Store::Jobs, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Vec<Inbox>>("jobs/inbox/", Store::Jobs, FEATURE_LEVEL_FLOOR),
 ];
 
 /// The size of the record of a job with the most schedules and the longest ids.

@@ -57,7 +57,7 @@ impl RunFactory<'_> {
                 ..Run::default()
             };
             // This reserves room in the document store, for the run's record to grow into.
-            run.set_definition_and_reserve(definition, draft.run_limits(self.limits));
+            run.set_definition_and_reserve(definition, self.limits.for_new_run());
             run
         };
         self.jobs.iter().map(create_run).collect()

@@ -7,10 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use regency_resources::Resources;
-use regency_state::{
-    AcceptOffers, Command, DocumentWrite, FEATURE_LEVEL_SCALE, FEATURE_LEVEL_SHARED_ENTRIES,
-    LaunchSpec, Operation, State,
-};
+use regency_state::{AcceptOffers, Command, DocumentWrite, LaunchSpec, Operation, State};
 use regency_types::TaskId;
 
 use crate::reports;
@@ -43,11 +40,8 @@ impl BatchShare {
     /// `None` for a command that needs an entry of its own in this state.
     #[must_use]
     pub fn for_command(command: &Command, state: &State) -> Option<Self> {
-        let level_of_batches = match command.is_in_first_batches() {
-            true => FEATURE_LEVEL_SCALE,
-            false => FEATURE_LEVEL_SHARED_ENTRIES,
-        };
-        if state.feature_level() < level_of_batches.max(command.feature_level()) {
+        // The log refuses such a command, and would refuse a whole batch with it.
+        if state.feature_level() < command.feature_level() {
             return None;
         }
         let mut share = Self::default();
@@ -242,7 +236,8 @@ impl<T> EntryQueue<T> {
 #[cfg(test)]
 mod tests {
     use regency_state::{
-        DeclineOffers, KillTask, Proposal, RaiseFeatureLevel, RescindOffers, ReviveOffers,
+        DeclineOffers, FEATURE_LEVEL, KillTask, Proposal, RaiseFeatureLevel, RescindOffers,
+        ReviveOffers,
     };
     use regency_types::{ClusterId, ClusterTime, DurationMs, OfferId, TaskKey, WallTime};
 
@@ -268,12 +263,14 @@ mod tests {
     }
 
     /// The positions of the commands in each entry.
-    fn entries(level: u32, commands: Vec<Command>) -> Vec<Vec<usize>> {
+    fn entries(commands: Vec<Command>) -> Vec<Vec<usize>> {
         let mut state = State::default();
         state.apply(&Proposal {
             proposed_at: ClusterTime(0),
             wall: WallTime(0),
-            command: Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
+            command: Command::RaiseFeatureLevel(RaiseFeatureLevel {
+                level: FEATURE_LEVEL,
+            }),
         });
         let mut queue = EntryQueue::new(1 << 20);
         for (position, command) in commands.into_iter().enumerate() {
@@ -291,7 +288,7 @@ mod tests {
     fn a_batch_is_bounded_in_items_and_no_command_overtakes_one_that_did_not_fit() {
         let commands = [300, 199, 2, 0, 501, 1].map(decline).into();
         let expected = [vec![0, 1], vec![2, 3], vec![4], vec![5]];
-        assert_eq!(entries(FEATURE_LEVEL_SCALE, commands), expected);
+        assert_eq!(entries(commands), expected);
     }
 
     #[test]
@@ -300,10 +297,7 @@ mod tests {
             framework: ClusterId(1).framework_id(1),
             roles: vec!["r".repeat(100_000)],
         });
-        assert_eq!(
-            entries(FEATURE_LEVEL_SCALE, vec![revive; 3]),
-            [vec![0, 1], vec![2]]
-        );
+        assert_eq!(entries(vec![revive; 3]), [vec![0, 1], vec![2]]);
     }
 
     #[test]
@@ -318,17 +312,11 @@ mod tests {
             decline(1),
         ];
         let expected = [vec![0, 1], vec![2, 3], vec![4], vec![5]];
-        assert_eq!(entries(FEATURE_LEVEL_SHARED_ENTRIES, commands), expected);
+        assert_eq!(entries(commands), expected);
     }
 
     #[test]
-    fn a_batch_holds_only_what_all_masters_can_read() {
-        let commands = || vec![decline(1), decline(1), kill("a"), kill("b")];
-        assert_eq!(entries(FEATURE_LEVEL_SCALE - 1, commands()).len(), 4);
-        assert_eq!(
-            entries(FEATURE_LEVEL_SHARED_ENTRIES - 1, commands()).len(),
-            3
-        );
-        assert_eq!(entries(FEATURE_LEVEL_SHARED_ENTRIES, commands()).len(), 1);
+    fn a_command_above_the_feature_level_joins_no_batch() {
+        assert!(BatchShare::for_command(&decline(1), &State::default()).is_none());
     }
 }

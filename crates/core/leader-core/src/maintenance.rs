@@ -7,9 +7,7 @@
 use std::collections::BTreeSet;
 
 use regency_state::model::{Agent, Evacuation, Task, Unavailability};
-use regency_state::{
-    AgentDrained, Command, FEATURE_LEVEL_AUTOSCALING, IssueInverseOffers, SetEvacuation, State,
-};
+use regency_state::{AgentDrained, Command, IssueInverseOffers, SetEvacuation, State};
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId, WallTime};
 use regency_workload::template::longest_stop;
 
@@ -63,9 +61,8 @@ pub fn evacuation_commands(
     wall: WallTime,
     lead: Option<DurationMs>,
 ) -> Vec<Command> {
-    // Evacuations need the same feature level as autoscaling, after which that level is named. Only services and jobs
-    // act on an evacuation. Both are stored as documents, so a state without documents needs no evacuations.
-    if state.feature_level() < FEATURE_LEVEL_AUTOSCALING || state.n_documents() == 0 {
+    // Only services and jobs act on an evacuation, and both are stored as documents.
+    if state.n_documents() == 0 {
         return Vec::new();
     }
     let is_near =

@@ -35,8 +35,8 @@ pub struct StopPermission {
     pub task: TaskId,
     /// The [`Lane::shape_digest`](crate::Lane::shape_digest) of the successor that has room.
     pub shape_digest: u128,
-    /// The room of its successor, to be committed with the kill; `None` at a feature level without claims.
-    pub claim: Option<ClaimRequest>,
+    /// The room of its successor, to be committed with the kill.
+    pub claim: ClaimRequest,
 }
 
 /// The planner's decisions that the engines carry out. They are not replicated: a new leader declines

@@ -463,7 +463,7 @@ impl Site {
         let Some(stop) = assignments.stop(&self.work[index].owner()) else {
             return false;
         };
-        let claims = stop.claim.iter().cloned().map(ClaimChange::Put).collect();
+        let claims = vec![ClaimChange::Put(stop.claim.clone())];
         self.transact(SERVICES.id(&self.state), vec![stop.task.clone()], claims);
         self.work[index].vacated = self.work[index].predecessor.take();
         true

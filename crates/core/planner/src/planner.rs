@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use regency_allocator::{ClusterView, Cycle, OfferPlan, Options, allocate};
-use regency_state::{FEATURE_LEVEL_POOLS, State};
+use regency_state::State;
 use regency_types::{AgentId, ClusterTime, DurationMs};
 use regency_workload::framework::{self, BuiltinFramework, JOBS, SERVICES};
 
@@ -248,9 +248,6 @@ fn deactivate_engines(view: &mut ClusterView) {
 }
 
 fn are_pools_in_use(state: &State, runs: Option<&RunDemands<'_>>) -> bool {
-    if state.feature_level() < FEATURE_LEVEL_POOLS {
-        return false;
-    }
     runs.is_some_and(|runs| runs.uses_pools)
         || state.role_configs().any(|config| config.pool.is_some())
 }

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_AUTOSCALING, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_FLOOR, State};
 use regency_types::{AgentId, ClusterTime};
 use regency_workload::document::{self, DocumentKind};
 use regency_workload::store::Store;
@@ -146,8 +146,8 @@ impl ScalingDocument for Machine {
 
 /// The kinds of documents of agent groups.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
-    DocumentKind::new::<Group>(Group::PREFIX, Store::Scaling, FEATURE_LEVEL_AUTOSCALING),
-    DocumentKind::new::<Machine>(Machine::PREFIX, Store::Scaling, FEATURE_LEVEL_AUTOSCALING),
+    DocumentKind::new::<Group>(Group::PREFIX, Store::Scaling, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Machine>(Machine::PREFIX, Store::Scaling, FEATURE_LEVEL_FLOOR),
 ];
 
 /// Whether there is any group or machine.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use regency_api::scaling::{GroupList, GroupSettings};
 use regency_resources::{parse, role};
-use regency_state::{DocumentWrite, FEATURE_LEVEL_AUTOSCALING, State};
+use regency_state::{DocumentWrite, State};
 use regency_workload::constraint::{GROUP_ATTRIBUTE, Host};
 use regency_workload::{Error, Violations};
 
@@ -32,11 +32,6 @@ pub fn set(
     settings: &GroupSettings,
     machines_max: u32,
 ) -> Result<DocumentWrite, Error> {
-    Error::require_level(
-        "an agent group",
-        FEATURE_LEVEL_AUTOSCALING,
-        state.feature_level(),
-    )?;
     check_name(name).map_err(|why| Error::invalid("/name", why.to_string()))?;
     let name = GroupName::from(name);
     let machines = Machine::read_all(state).readable;

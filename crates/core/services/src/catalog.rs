@@ -53,8 +53,6 @@ pub struct Catalog {
     pub(crate) state: State,
     /// The newest state, even while `state` is empty. The request for the first app reads the ports of jobs from it.
     pub(crate) newest_state: State,
-    /// The feature level of `newest_state`, which decides what may be stored.
-    pub(crate) feature_level: u32,
     /// The Raft term of `newest_state`.
     pub(crate) term: u64,
     /// The version that the last request wrote. Versions are taken from the wall clock.

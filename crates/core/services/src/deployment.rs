@@ -46,13 +46,6 @@ pub struct Deployment {
     /// successors to finish the apps that they took over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_released_apps: bool,
-    /// Tells masters of 0.4.0 that each app waits only for its own dependencies.
-    #[serde(
-        rename = "follows_dependencies",
-        default,
-        skip_serializing_if = "std::ops::Not::not"
-    )]
-    pub(crate) apps_await_only_own_dependencies: bool,
     /// The apps that a rollback has left alone, since an older version would have started on their volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) spared: Vec<PathId>,

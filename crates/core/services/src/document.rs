@@ -15,10 +15,7 @@
 
 use std::fmt;
 
-use regency_state::{
-    DocumentWrite, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_CONTAINERS,
-    FEATURE_LEVEL_FAILURE_HISTORY, FEATURE_LEVEL_ORPHANS, State,
-};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_FLOOR, State};
 use regency_workload::document::{self, DocumentKind, SERVICES_PREFIX};
 use regency_workload::store::Store;
 use serde::Serialize;
@@ -36,41 +33,22 @@ pub const VERSIONS_PREFIX: &str = "services/app/";
 /// The beginning of the keys of the last failures of apps, which have a store of their own.
 pub(crate) const FAILURES_PREFIX: &str = "services/failures/";
 
-/// The feature level that introduced services.
-const FEATURE_LEVEL_SERVICES: u32 = 6;
-
-/// The kinds of documents of services, each with its prefix, its store, and the feature level that introduced it.
+/// The kinds of documents of services.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
-    DocumentKind::new::<Version>("services/head", Store::Services, FEATURE_LEVEL_SERVICES),
+    DocumentKind::new::<Version>("services/head", Store::Services, FEATURE_LEVEL_FLOOR),
     DocumentKind {
         prefix: VERSIONS_PREFIX,
         store: Store::Services,
-        feature_level: FEATURE_LEVEL_SERVICES,
+        feature_level: FEATURE_LEVEL_FLOOR,
         check: |it| Revision::decode(it).map(drop),
     },
-    DocumentKind::new::<VolumeLedger>("services/volumes/", Store::Services, FEATURE_LEVEL_ORPHANS),
-    DocumentKind::new::<VolumeOwner>(
-        "services/external/",
-        Store::Services,
-        FEATURE_LEVEL_CONTAINERS,
-    ),
-    DocumentKind::new::<RestoreReview>("services/review/", Store::Services, FEATURE_LEVEL_ORPHANS),
-    DocumentKind::new::<ScaledCount>(
-        "services/count/",
-        Store::Services,
-        FEATURE_LEVEL_AUTOSCALING,
-    ),
-    DocumentKind::new::<FailureHistory>(
-        FAILURES_PREFIX,
-        Store::Failures,
-        FEATURE_LEVEL_FAILURE_HISTORY,
-    ),
-    DocumentKind::new::<Group>("services/group/", Store::Services, FEATURE_LEVEL_SERVICES),
-    DocumentKind::new::<Deployment>(
-        "services/deployment/",
-        Store::Services,
-        FEATURE_LEVEL_SERVICES,
-    ),
+    DocumentKind::new::<VolumeLedger>("services/volumes/", Store::Services, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<VolumeOwner>("services/external/", Store::Services, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<RestoreReview>("services/review/", Store::Services, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<ScaledCount>("services/count/", Store::Services, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<FailureHistory>(FAILURES_PREFIX, Store::Failures, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Group>("services/group/", Store::Services, FEATURE_LEVEL_FLOOR),
+    DocumentKind::new::<Deployment>("services/deployment/", Store::Services, FEATURE_LEVEL_FLOOR),
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]

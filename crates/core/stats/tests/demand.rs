@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use regency_resources::{Milli, parse};
 use regency_state::model::{AgentSpec, Capabilities, FrameworkSpec, Quota};
 use regency_state::{
-    BeginTerm, Command, DeclineOffers, ExpireOffers, IssueOffers, MasterInfo, OfferPlan, Outcome,
-    Proposal, QuotaConfig, RegisterAgent, RescindOffers, ReviveOffers, State, SubscribeFramework,
-    SuppressOffers, UpdateQuota, UpdateWeights,
+    BeginTerm, Command, DeclineOffers, ExpireOffers, FEATURE_LEVEL, IssueOffers, MasterInfo,
+    OfferPlan, Outcome, Proposal, QuotaConfig, RaiseFeatureLevel, RegisterAgent, RescindOffers,
+    ReviveOffers, State, SubscribeFramework, SuppressOffers, UpdateQuota, UpdateWeights,
 };
 use regency_stats::{ClusterStats, EndCounts, OTHER_ROLES, OfferEnd};
 use regency_types::{
@@ -31,6 +31,8 @@ impl Cluster {
             stats: ClusterStats::default(),
             now: 0,
         };
+        let level = FEATURE_LEVEL;
+        cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
         cluster.ok(Command::BeginTerm(BeginTerm {
             cluster: ClusterId(7),
             term: Term(1),

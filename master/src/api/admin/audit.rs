@@ -7,9 +7,7 @@ use axum::Json;
 use axum::extract::{Query, State};
 use regency_api::audit::{AuditLog, AuditQuery, AuditRecord, Refusal};
 use regency_auth::{AccessDenied, Action, Caller, operation};
-use regency_state::{
-    AtomicBatch, Audited, Command, DocumentWrite, FEATURE_LEVEL_ACCESS, WriteDocuments,
-};
+use regency_state::{AtomicBatch, Audited, Command, DocumentWrite, WriteDocuments};
 
 use crate::context::MasterContext;
 
@@ -68,9 +66,6 @@ pub(super) async fn record_with_writes(
         object,
         "cluster administered by operator"
     );
-    if cx.consensus.state().get().state.feature_level() < FEATURE_LEVEL_ACCESS {
-        return;
-    }
     let record = Audited {
         principal: principal.map(str::to_owned),
         action: action.to_owned(),

@@ -7,7 +7,7 @@ use axum::Json;
 use regency_api::pools::{BudgetList, Pool, PoolList};
 use regency_auth::Action;
 use regency_jobs::request::{Request, pools};
-use regency_state::{Command, FEATURE_LEVEL_POOLS, Refusal, UpdatePool};
+use regency_state::{Command, Refusal, UpdatePool};
 use regency_workload::Error;
 use regency_workload::json::deserialize_with_path;
 use regency_workload::store::Store;
@@ -70,7 +70,6 @@ async fn change_pool(
         .authorize(Action::UpdateQuotas, Some(request.path_value("name")))?;
     let rules = WriteRules {
         store: Store::Settings,
-        required_feature: Some(("pools", FEATURE_LEVEL_POOLS)),
         refusal_error: |refusal| match refusal {
             Refusal::QuotaOvercommitted(reason) => Error::Conflict(reason),
             other => Error::invalid("/", other.to_string()),

@@ -15,13 +15,13 @@ use regency_api::jobs::Applied;
 use regency_jobs::federation::ClusterNames;
 use regency_jobs::request::{Context, Plan, Request, ResponseSubject};
 use regency_jobs::spec::Defaults;
-use regency_state::{FEATURE_LEVEL_TRANSACTIONS, State};
+use regency_state::State;
 use regency_workload::store::Store;
 use regency_workload::{Error, stable_ports};
 
 use crate::access::audit;
 use crate::api::spawn_on_read_pool;
-use crate::api::workload::{RequestContext, WorkloadError, WritePlan, WriteRules};
+use crate::api::workload::{RequestContext, WorkloadError, WritePlan};
 use crate::write_queue::PlanBase;
 
 impl RequestContext {
@@ -65,13 +65,9 @@ impl RequestContext {
         &self,
         request: Request,
     ) -> Result<ResponseSubject, WorkloadError> {
-        let rules = WriteRules {
-            required_feature: Some(("jobs", FEATURE_LEVEL_TRANSACTIONS)),
-            ..Store::Jobs.into()
-        };
         let request_key = self.request_key();
         let mut outcome = self
-            .write(rules, move |context, base| {
+            .write(Store::Jobs, move |context, base| {
                 plan_request(&request, &request_key, context, base)
             })
             .await?;

@@ -57,8 +57,7 @@ impl<C: OperatorContext> Operator<C> {
                 return Ok(Ok(Outcome::Done));
             }
             permissions::authorize_command(&self.caller, &state, &command)?;
-            let audited =
-                audit::with_audit_record(&state, self.caller.principal(), command.clone());
+            let audited = audit::with_audit_record(self.caller.principal(), command.clone());
             let entry = match identity.filter(|_| !receipts::has_no_object(&state, &command)) {
                 Some(identity) => receipts::with_receipt(&state, identity, audited),
                 None => audited,

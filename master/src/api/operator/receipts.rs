@@ -31,7 +31,7 @@ pub(super) fn has_no_object(state: &State, command: &Command) -> bool {
     matches!(command, Command::KillTask(kill) if state.task(&kill.task).is_none())
 }
 
-/// Adds the receipt of a request to its command, if the feature level allows that.
+/// Adds the receipt of a request to its command.
 pub(super) fn with_receipt(state: &State, identity: &RequestIdentity, command: Command) -> Command {
     // These routes respond with an empty body, so there is no result to keep.
     let writes = identity.record(state, state.now(), Some(Value::Null));

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use regency_state::{Audited, FEATURE_LEVEL_SHARED_STORE, Refusal};
+use regency_state::{Audited, Refusal, State};
 use regency_workload::Error;
 use regency_workload::store::Store;
 use serde::Serialize;
@@ -35,8 +35,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 pub(in crate::api) struct WriteRules {
     /// Selects the write queue, and so the *engine* (the loop that runs the apps or the jobs) that the write locks.
     pub(in crate::api) store: Store,
-    /// The name of the required feature, in the plural, and its level. A new cluster takes a moment to reach it.
-    pub(in crate::api) required_feature: Option<(&'static str, u32)>,
     /// The error for a change that the state machine refuses.
     pub(in crate::api) refusal_error: fn(Refusal) -> Error,
 }
@@ -51,7 +49,6 @@ impl From<Store> for WriteRules {
         };
         Self {
             store,
-            required_feature: None,
             refusal_error,
         }
     }
@@ -98,8 +95,8 @@ type MakeChange<T> = Arc<dyn Fn(&mut PlanBase) -> (Change, Result<T, Error>) + S
 /// The failure of one attempt.
 enum AttemptError {
     Final(WorkloadError),
-    /// Worth another attempt; the error is returned if no time is left.
-    Transient(WorkloadError),
+    /// Worth another attempt.
+    Transient,
 }
 
 impl<E: Into<WorkloadError>> From<E> for AttemptError {
@@ -187,7 +184,7 @@ impl RequestContext {
             command: None,
         });
         let result_to_record = plan.stores_result_for_retry.then(|| json!(plan.result));
-        check_masters_can_read(&plan.change, base)?;
+        check_masters_can_read(&plan.change, &base.state)?;
         // The client may have used this key for a different request before. These writes replace that request's
         // receipt, or only remove it if there is no result to record.
         let receipt_writes = identity.record(&base.state, base.now, result_to_record);
@@ -204,11 +201,15 @@ impl RequestContext {
         loop {
             match self.attempt_write(&rules, Arc::clone(&make_change)).await {
                 Ok(outcome) => return Ok(outcome),
-                Err(AttemptError::Transient(_)) if Instant::now() < deadline => {
+                Err(AttemptError::Final(error)) => return Err(error),
+                Err(AttemptError::Transient) if Instant::now() < deadline => {
                     sleep(RETRY_INTERVAL).await
                 }
-                Err(AttemptError::Transient(error) | AttemptError::Final(error)) => {
-                    return Err(error);
+                // Whatever the last failure was, an earlier attempt may have been committed.
+                Err(AttemptError::Transient) => {
+                    return Err(WorkloadError::unavailable(
+                        "the change may or may not be committed; with an Idempotency-Key it is safe to send it again",
+                    ));
                 }
             }
         }
@@ -221,9 +222,8 @@ impl RequestContext {
     ) -> Result<WriteOutcome<T>, AttemptError> {
         let is_dry_run = self.parameters.is_dry_run()?;
         self.require_leader().await?;
-        let level = self.cx.consensus.feature_level();
         // A commit proves that this master leads, as a read barrier does. Any other result is planned again after one.
-        if !is_dry_run && rules.check_feature_level(level).is_ok() {
+        if !is_dry_run {
             let make_change = Arc::clone(&make_change);
             let plan = move |base: &mut PlanBase| {
                 let (change, result) = make_change(base);
@@ -238,12 +238,10 @@ impl RequestContext {
                     });
                 }
                 Ok((None, _)) | Err(WriteFailure::Refused(_)) => {}
-                Err(failure) => return Err(rules.classify_failure(failure, level)),
+                Err(failure) => return Err(rules.classify_failure(failure)),
             }
         }
         self.read_barrier().await?;
-        let level = self.cx.consensus.feature_level();
-        rules.check_feature_level(level)?;
         let verdict = if is_dry_run {
             let cx = self.cx.clone();
             spawn_on_read_pool(move || cx.writes.preview(&*make_change)).await?
@@ -253,7 +251,7 @@ impl RequestContext {
                 .commit(rules.store, move |base| make_change(base))
                 .await
         };
-        let (result, after) = verdict.map_err(|failure| rules.classify_failure(failure, level))?;
+        let (result, after) = verdict.map_err(|failure| rules.classify_failure(failure))?;
         Ok(WriteOutcome {
             result: result?,
             after,
@@ -262,64 +260,55 @@ impl RequestContext {
 }
 
 /// Checks that the feature level of the cluster allows each document of a change.
-fn check_masters_can_read(change: &Change, base: &PlanBase) -> Result<(), Error> {
+fn check_masters_can_read(change: &Change, state: &State) -> Result<(), Error> {
     for write in &change.writes {
         let kind = kind_of(&write.key).expect("every kind of document is listed");
-        Error::require_level(&write.key, kind.feature_level, base.state.feature_level())?;
+        Error::require_level(&write.key, kind.feature_level, state.feature_level())?;
     }
     Ok(())
 }
 
 impl WriteRules {
-    fn check_feature_level(&self, level: u32) -> Result<(), AttemptError> {
-        let Some((feature, required_level)) = self.required_feature else {
-            return Ok(());
-        };
-        if level >= required_level {
-            return Ok(());
-        }
-        let message = format!(
-            "{feature} need feature level {required_level}, and the cluster has {level}; upgrade all masters, and remove --feature-level-max"
-        );
-        Err(AttemptError::Transient(Error::Conflict(message).into()))
-    }
-
-    /// Decides whether a failed write is tried again.
-    fn classify_failure(&self, failure: WriteFailure, level: u32) -> AttemptError {
-        // Receipts exist from this feature level on. The plans of apps and jobs recognize a repetition without one.
-        let is_idempotent = level >= FEATURE_LEVEL_SHARED_STORE
-            || matches!(self.store, Store::Services | Store::Jobs);
-        let retry = |error: WorkloadError| {
-            // An idempotent write is also retried after an unknown outcome. So when time runs out, the last error
-            // would mislead: an earlier attempt may have been committed.
-            AttemptError::Transient(if is_idempotent {
-                WorkloadError::unavailable(
-                    "the change may or may not be committed; with an Idempotency-Key it is safe to send it again",
-                )
-            } else {
-                error
-            })
-        };
+    /// Decides whether a failed write is tried again. A receipt makes that safe even after an unknown outcome.
+    fn classify_failure(&self, failure: WriteFailure) -> AttemptError {
         match failure {
             WriteFailure::Panicked => AttemptError::Final(WorkloadError::internal()),
             WriteFailure::Refused(refusal) => {
                 AttemptError::Final((self.refusal_error)(refusal).into())
             }
-            WriteFailure::Outdated(refusal) => {
-                retry(Error::Conflict(format!("{refusal}; try again")).into())
-            }
+            WriteFailure::Outdated => AttemptError::Transient,
             WriteFailure::Proposal(error) => match ProposalFailure::from(&error) {
                 ProposalFailure::TooLarge => {
                     AttemptError::Final(Error::invalid("/", error.to_string()).into())
                 }
-                ProposalFailure::NotLeader(_) => retry(WorkloadError::unavailable(error)),
-                ProposalFailure::Unknown if is_idempotent => {
-                    retry(WorkloadError::unavailable(error))
-                }
-                ProposalFailure::Unknown | ProposalFailure::Unavailable => {
+                ProposalFailure::NotLeader(_) | ProposalFailure::Unknown => AttemptError::Transient,
+                ProposalFailure::Unavailable => {
                     AttemptError::Final(WorkloadError::unavailable(error))
                 }
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_state::{Command, RaiseFeatureLevel};
+    use regency_workload::document;
+
+    use super::*;
+    use crate::backups;
+    use crate::query::fixture::Cluster;
+
+    #[test]
+    fn a_document_is_refused_below_the_feature_level_of_its_kind() {
+        let level = backups::KIND.feature_level;
+        let mut cluster = Cluster::at_level(level - 1);
+        let write = document::put(&cluster.state, backups::KEY.to_owned(), &0, None);
+        let change = Change::from(vec![write]);
+        let refusal = check_masters_can_read(&change, &cluster.state).expect_err("it is too low");
+        let expected = format!("{} needs feature level {level},", backups::KEY);
+        assert!(refusal.to_string().contains(&expected), "{refusal}");
+        cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
+        assert!(check_masters_can_read(&change, &cluster.state).is_ok());
     }
 }

@@ -220,7 +220,7 @@ fn seconds(duration: DurationMs) -> f64 {
 mod tests {
     use regency_resources::Milli;
     use regency_state::model::{Capabilities, Quota};
-    use regency_state::{Command, QuotaConfig, RaiseFeatureLevel, UpdateQuota};
+    use regency_state::{Command, QuotaConfig, UpdateQuota};
 
     use super::*;
     use crate::query::fixture::Cluster;
@@ -233,8 +233,6 @@ mod tests {
         let framework = cluster.subscribe(role, Capabilities::default());
         let task = (Cluster::task_info("t"), "cpus:1;mem:10");
         cluster.launch(&framework, role, &agent, vec![task]);
-        let level = regency_state::FEATURE_LEVEL;
-        cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
         let quota = Quota {
             limits: [("cpus".to_owned(), Milli(2_000))].into(),
             ..Quota::default()

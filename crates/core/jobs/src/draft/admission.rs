@@ -5,10 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use regency_state::FEATURE_LEVEL_SHARED_STORE;
 use regency_workload::Error;
 use regency_workload::document::{ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
-use regency_workload::store::{Owner, Store, StoreSize};
+use regency_workload::store::{Owner, StoreSize};
 
 use super::{Draft, Limits};
 use crate::JobId;
@@ -37,7 +36,6 @@ impl Draft<'_> {
     /// Checks that a principal's request may add this draft to the store.
     pub(crate) fn check_fits(&self, limits: Limits, principal: Option<&str>) -> Result<(), Error> {
         self.check_entry_size(limits)?;
-        self.check_room_for_first_job()?;
         self.check_store_room(limits, principal)
     }
 
@@ -52,31 +50,6 @@ impl Draft<'_> {
                     limits.entry_bytes
                 ),
             ));
-        }
-        Ok(())
-    }
-
-    /// Until the cluster is upgraded to `FEATURE_LEVEL_SHARED_STORE`, storing its first job halves the room
-    /// for apps. That job is refused unless the existing apps fit into their half.
-    fn check_room_for_first_job(&self) -> Result<(), Error> {
-        if self.state.feature_level() >= FEATURE_LEVEL_SHARED_STORE
-            || self.catalog.has_job_documents()
-        {
-            return Ok(());
-        }
-        let total_size = StoreSize {
-            documents: self.state.n_documents(),
-            bytes: self.state.documents_bytes(),
-        };
-        // Requests are admitted up to 30/32 of a store. Doubling the denominator gives the apps half of that.
-        let apps_size_max = Store::Services
-            .default_size()
-            .fraction(Admission::Request as usize, 2 * FULL_LEVEL);
-        if total_size.exceeds(apps_size_max) {
-            return Err(Error::Forbidden(format!(
-                "jobs need half of the document store, and apps take {} bytes in {} documents; delete apps, or lower --service-versions-kept",
-                total_size.bytes, total_size.documents
-            )));
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use regency_api::jobs::Stopped;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_PIPELINES, State};
+use regency_state::{DocumentWrite, State};
 use regency_workload::document;
 use regency_workload::store::{Capacity, Owner, Store, StoreSize, StoreUsage};
 use serde::Serialize;
@@ -43,6 +43,18 @@ pub struct Limits {
     pub output_bytes: usize,
     /// The size of the largest log entry.
     pub entry_bytes: usize,
+}
+
+impl Limits {
+    /// The limits that a new run keeps for its lifetime.
+    pub(crate) fn for_new_run(self) -> RunLimits {
+        RunLimits {
+            output_bytes: self.output_bytes,
+            // This many tasks of a run may wait for a retry without counting against the job's `parallelism`. The
+            // limit is the same as that for running tasks.
+            delayed_indexes: PARALLELISM_MAX,
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -106,20 +118,6 @@ impl<'a> Draft<'a> {
 
     pub(crate) fn capacity(&self, limits: Limits) -> Capacity {
         Store::Jobs.capacity(self.state, limits.store)
-    }
-
-    /// The limits of a run that is created now. They are 0 below the feature level that introduced them.
-    pub(crate) fn run_limits(&self, limits: Limits) -> RunLimits {
-        if self.state.feature_level() >= FEATURE_LEVEL_PIPELINES {
-            RunLimits {
-                output_bytes: limits.output_bytes,
-                // This many tasks of a run may wait for a retry without counting against the job's `parallelism`. The
-                // limit is the same as that for running tasks.
-                delayed_indexes: PARALLELISM_MAX,
-            }
-        } else {
-            RunLimits::default()
-        }
     }
 
     pub(crate) fn is_changed(&self, key: &DocumentKey) -> bool {

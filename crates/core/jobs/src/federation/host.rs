@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_CLUSTERS, FEATURE_LEVEL_DELIVERY};
+use regency_state::DocumentWrite;
 use regency_workload::Error;
 use regency_workload::pattern::PatternBudget;
 
@@ -83,18 +83,13 @@ impl GuestHost<'_> {
             highest_seen_number: session.inbox.highest_seen_number,
             reports,
             probe_answers: session.answer_probes(request),
-            takes_holds: catalog.state.feature_level() >= FEATURE_LEVEL_DELIVERY,
+            takes_holds: true,
         };
         inboxes.store(session.inbox, &mut session.planner.draft);
         Ok((response, session.planner.into_writes()))
     }
 
     fn check(&self, catalog: &Catalog, request: &PeerRequest) -> Result<(), Error> {
-        Error::require_level(
-            "a run of a peer",
-            FEATURE_LEVEL_CLUSTERS,
-            catalog.state.feature_level(),
-        )?;
         // `clusters.home` names this cluster, as the home of its own jobs. `self.home` names the sender.
         let own_name = self.cx.clusters.home.unwrap_or_default();
         if request.peer != own_name || request.pair.home != self.home {

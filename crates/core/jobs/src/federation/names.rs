@@ -1,7 +1,6 @@
 //! The check of the field `clusters` against the clusters that the masters know.
 
 use regency_api::clusters::unknown_name_message;
-use regency_state::FEATURE_LEVEL_CLUSTERS;
 use regency_workload::Error;
 
 use crate::spec::JobSpec;
@@ -16,11 +15,8 @@ pub struct ClusterNames<'a> {
 }
 
 impl ClusterNames<'_> {
-    pub(crate) fn check(self, job: &JobSpec, feature_level: u32) -> Result<(), Error> {
+    pub(crate) fn check(self, job: &JobSpec) -> Result<(), Error> {
         let clusters = &job.run.clusters;
-        if !clusters.is_empty() {
-            Error::require_level("'clusters'", FEATURE_LEVEL_CLUSTERS, feature_level)?;
-        }
         for (position, name) in clusters.iter().enumerate() {
             let path = format!("/run/clusters({position})");
             if !self.known.contains(name) {

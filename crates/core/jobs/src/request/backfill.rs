@@ -38,7 +38,6 @@ impl RequestPlanner<'_> {
         // The number keeps apart the run ids of several workflows in one request. A backfill has only one.
         let workflow_number = 0;
         let mut run_factory = self.run_factory(workflow_jobs, &submission, workflow_number)?;
-        self.require_pipelines_level("a backfill")?;
 
         let schedule = named_schedule(job, request.schedule.as_deref())?;
         let timetable = schedule

@@ -9,7 +9,6 @@
 //! day, and starts with a balance of 240.
 
 use regency_api::pools::BudgetSettings;
-use regency_state::FEATURE_LEVEL_POOLS;
 use regency_workload::{Error, Violations};
 
 use super::{RequestPlanner, ResponseSubject};
@@ -30,12 +29,6 @@ impl RequestPlanner<'_> {
         settings: &BudgetSettings,
     ) -> Result<ResponseSubject, Error> {
         self.cx.rights.authorize(None)?;
-        let level = self.cx.state.feature_level();
-        if level < FEATURE_LEVEL_POOLS {
-            return Err(Error::Conflict(format!(
-                "budgets need feature level {FEATURE_LEVEL_POOLS}, and the cluster has {level}; upgrade all masters, and remove --feature-level-max"
-            )));
-        }
         let stored = self.draft.budget(principal);
         let existing = stored.map(|budget| budget.refilled_until(self.cx.now));
         let mut violations = Violations::default();

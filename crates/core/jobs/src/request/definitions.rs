@@ -107,11 +107,6 @@ impl RequestPlanner<'_> {
             return Ok(stored.upstreams.clone());
         }
         let cx = self.cx;
-        Error::require_level(
-            "'upstreams'",
-            regency_state::FEATURE_LEVEL_DISCOVERY,
-            cx.state.feature_level(),
-        )?;
         // An upstream records the role of its app. Otherwise another team could receive the traffic by creating an app
         // with that id. The role is the first of these that exists:
         // 1. the role that the app has now;

@@ -9,7 +9,6 @@ use regency_workload::application::check_owner;
 use regency_workload::pattern::PatternBudget;
 
 use super::RequestPlanner;
-use crate::cron::Dialect;
 use crate::spec::{self, JobSpec};
 use crate::workflow::JobGraph;
 
@@ -59,66 +58,12 @@ impl RequestPlanner<'_> {
         }
         spec::validate(job, before.map(|it| &it.job), self.cx.wall)?;
         rights.authorize(Some(&job.run.run_as()))?;
-        self.cx.clusters.check(job, self.cx.state.feature_level())?;
+        self.cx.clusters.check(job)?;
         let may_run_in_this_cluster = self.cx.clusters.includes_home(job);
         if may_run_in_this_cluster {
             spec::validate_pools(job, self.cx.state)?;
         }
-        self.check_feature_levels(job)?;
         self.check_dependencies(graph, job)
-    }
-
-    /// Checks that the cluster's feature level has everything that a job uses.
-    fn check_feature_levels(&self, job: &JobSpec) -> Result<(), Error> {
-        if !job.run.secrets.is_empty() || job.run.secret_uses().next().is_some() {
-            Error::require_level(
-                "a secret",
-                regency_state::FEATURE_LEVEL_SECRETS,
-                self.cx.state.feature_level(),
-            )?;
-        }
-        if !job.run.files.is_empty() {
-            Error::require_level(
-                "'files'",
-                regency_state::FEATURE_LEVEL_APPLICATIONS,
-                self.cx.state.feature_level(),
-            )?;
-        }
-        if job.application.is_some() {
-            Error::require_level(
-                "'application'",
-                regency_state::FEATURE_LEVEL_DELIVERY,
-                self.cx.state.feature_level(),
-            )?;
-        }
-        if job.run.expand {
-            Error::require_level(
-                "'expand'",
-                regency_state::FEATURE_LEVEL_ROLLOUTS,
-                self.cx.state.feature_level(),
-            )?;
-        }
-        if job.run.remove_after_seconds.is_some() {
-            Error::require_level(
-                "'removeAfterSeconds'",
-                regency_state::FEATURE_LEVEL_SHARED_STORE,
-                self.cx.state.feature_level(),
-            )?;
-        }
-        let mut command_parts = job.run.cmd.iter().chain(&job.run.args);
-        // A task passes values to later jobs by writing them to the file that this variable names.
-        let writes_outputs = command_parts.any(|part| part.contains("REGENCY_OUTPUT"));
-        if writes_outputs {
-            self.require_pipelines_level("$REGENCY_OUTPUT")?;
-        }
-        if job
-            .schedules
-            .iter()
-            .any(|schedule| schedule.dialect != Dialect::Cron)
-        {
-            self.require_pipelines_level("a schedule with Metronome's meaning")?;
-        }
-        Ok(())
     }
 
     /// Checks that the dependencies exist. One that the caller may not see counts as missing.

@@ -4,7 +4,6 @@
 //! A request is *repeated* if it is a retry of the one that stored the job. It succeeds without making its change
 //! twice.
 
-use regency_state::FEATURE_LEVEL_PIPELINES;
 use regency_workload::Error;
 use regency_workload::json::object;
 use serde_json::{Value, json};
@@ -27,7 +26,7 @@ impl RequestPlanner<'_> {
     pub(super) fn create(&mut self, body: &Value) -> Result<ResponseSubject, Error> {
         let mut job = spec::read(body, self.cx.defaults)?;
         for (n, schedule) in job.schedules.iter_mut().enumerate() {
-            self.choose_dialect(schedule, schedule_json(body, n), &[]);
+            choose_dialect(schedule, schedule_json(body, n), &[]);
         }
         match self.catalog.definition(&job.id) {
             Some(it) if !self.is_repetition_of(it.request.as_ref()) => Err(Error::Conflict(
@@ -52,7 +51,7 @@ impl RequestPlanner<'_> {
         keep_dependency_conditions(&mut job, &fields, before);
         for (n, schedule) in job.schedules.iter_mut().enumerate() {
             keep_policies(schedule, schedule_json(&fields, n), before);
-            self.choose_dialect(schedule, schedule_json(&fields, n), &before.schedules);
+            choose_dialect(schedule, schedule_json(&fields, n), &before.schedules);
         }
         // Metronome's clients send an empty list even for a job that has schedules, because Metronome ignores the list
         // in this request. Regency does apply a list with entries, but with `Keep` an empty one removes nothing.
@@ -69,7 +68,7 @@ impl RequestPlanner<'_> {
     ) -> Result<ResponseSubject, Error> {
         let before = self.runnable_job(id)?;
         let mut schedule = spec::read_schedule(body)?;
-        self.choose_dialect(&mut schedule, body, &[]);
+        choose_dialect(&mut schedule, body, &[]);
         let mut job = before.job.clone();
         if !self.is_repetition_of(before.request.as_ref()) {
             if job.schedules.iter().any(|it| it.id == schedule.id) {
@@ -112,35 +111,10 @@ impl RequestPlanner<'_> {
                 fields.insert("id".to_owned(), json!(schedule_id));
                 job.schedules[index] = spec::read_schedule(&Value::Object(fields))?;
                 keep_policies(&mut job.schedules[index], body, &before.job);
-                self.choose_dialect(&mut job.schedules[index], body, &before.job.schedules);
+                choose_dialect(&mut job.schedules[index], body, &before.job.schedules);
             }
         }
         self.store_one(job)
-    }
-
-    /// Sets the cron dialect of a schedule that names none. The dialects differ for *ambiguous days*: `0 0 13 * FRI`
-    /// is due on each 13th and each Friday in cron, but only on Friday the 13th in Metronome.
-    ///
-    /// A stored schedule keeps its dialect, unless this client of Metronome gives it new ambiguous days.
-    fn choose_dialect(&self, schedule: &mut Schedule, fields: &Value, stored: &[Schedule]) {
-        if !fields["dialect"].is_null() {
-            return;
-        }
-        let can_store_metronome_dialect = self.cx.state.feature_level() >= FEATURE_LEVEL_PIPELINES;
-        let days = ambiguous_days(&schedule.cron);
-        let gets_new_ambiguous_days =
-            |old: &Schedule| days.is_some() && days != ambiguous_days(&old.cron);
-        let previous = stored
-            .iter()
-            .find(|old| old.id == schedule.id && !gets_new_ambiguous_days(old));
-        schedule.dialect = match previous {
-            Some(previous) => previous.dialect,
-            // Cron's dialect can stand in, because both mean the same days.
-            None if !can_store_metronome_dialect && days.is_none() => Dialect::Cron,
-            // If the cluster cannot store this yet, the later check of feature levels refuses the
-            // request, so that the job does not run on the wrong days.
-            None => Dialect::Metronome,
-        };
     }
 
     fn store_one(&mut self, job: JobSpec) -> Result<ResponseSubject, Error> {
@@ -148,6 +122,23 @@ impl RequestPlanner<'_> {
         let without_position = |_position, error| error;
         self.store(vec![job], without_position)
     }
+}
+
+/// Sets the cron dialect of a schedule that names none. The dialects differ for *ambiguous days*: `0 0 13 * FRI`
+/// is due on each 13th and each Friday in cron, but only on Friday the 13th in Metronome.
+///
+/// A stored schedule keeps its dialect, unless this client of Metronome gives it new ambiguous days.
+fn choose_dialect(schedule: &mut Schedule, fields: &Value, stored: &[Schedule]) {
+    if !fields["dialect"].is_null() {
+        return;
+    }
+    let days = ambiguous_days(&schedule.cron);
+    let gets_new_ambiguous_days =
+        |old: &Schedule| days.is_some() && days != ambiguous_days(&old.cron);
+    let previous = stored
+        .iter()
+        .find(|old| old.id == schedule.id && !gets_new_ambiguous_days(old));
+    schedule.dialect = previous.map_or(Dialect::Metronome, |it| it.dialect);
 }
 
 /// The body of an update, completed with the stored fields that Metronome's clients may not know.

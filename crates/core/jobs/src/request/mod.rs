@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use regency_api::jobs::{Applied, AppliedJob, Backfill, Backfilled, Stopped, Submission};
 use regency_api::pools::BudgetSettings;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_PIPELINES, State};
+use regency_state::{DocumentWrite, State};
 use regency_types::{ClusterTime, WallTime};
 use regency_workload::stable_ports::{PortRange, PortTable};
 use regency_workload::{Error, Rights};
@@ -334,15 +334,6 @@ impl<'a> RequestPlanner<'a> {
     fn check_fits(&self) -> Result<(), Error> {
         self.draft
             .check_fits(self.cx.limits, self.cx.rights.principal())
-    }
-
-    /// Refuses `feature` below the feature level that brought pauses, backfills and values passed between steps.
-    fn require_pipelines_level(&self, feature: &str) -> Result<(), Error> {
-        Error::require_level(
-            feature,
-            FEATURE_LEVEL_PIPELINES,
-            self.cx.state.feature_level(),
-        )
     }
 
     /// Whether this request is a repetition of the one that stored `digest`.

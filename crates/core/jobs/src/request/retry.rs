@@ -217,7 +217,7 @@ impl RequestPlanner<'_> {
             run.add_to_history(failure);
         }
         // This also reserves the room in the store that the run's record can grow to under the new definition.
-        run.set_definition_and_reserve(definition, self.draft.run_limits(self.cx.limits));
+        run.set_definition_and_reserve(definition, self.cx.limits.for_new_run());
         run.resubmit_to_peers_as(self.cx.rights.principal());
         Ok(run)
     }

@@ -113,7 +113,6 @@ impl<'a> RequestPlanner<'a> {
                 // A step that runs only if job A fails is skipped when A is not among the started jobs.
                 skip_if_failure_is_left_out(&mut run, &definition.job);
             } else if let Some(text) = &submission.indexes {
-                self.require_pipelines_level("a choice of indexes")?;
                 run.pending = read_indexes(text, &definition.job)
                     .map_err(|why| Error::invalid("/indexes", why))?;
                 run.selection = Some(run.pending.clone());

@@ -20,8 +20,6 @@ impl<'a> RequestPlanner<'a> {
         self.workflow_jobs(id)
             .iter()
             .try_for_each(|definition| self.authorize_stop(definition))?;
-        // The cluster must have reached `FEATURE_LEVEL_PIPELINES`, which introduced pauses.
-        self.require_pipelines_level("a pause")?;
         let mut record = self.draft.job_record(id);
         if record.paused.is_some() {
             return Ok(ResponseSubject::Job(self.applied_job(job, "unchanged")));

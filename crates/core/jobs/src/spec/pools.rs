@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use regency_resources::role;
 use regency_state::model::Pricing;
-use regency_state::{FEATURE_LEVEL_POOLS, State, bounds};
+use regency_state::{State, bounds};
 use regency_types::DurationMs;
 use regency_workload::template::{Labels, Network, NetworkMode, TASK_BYTES_MAX};
 use regency_workload::{Error, Violations};
@@ -28,7 +28,7 @@ const GANG_BYTES_MAX: usize = TASK_BYTES_MAX;
 const POOLS_MAX: usize = 16;
 
 impl RunSpec {
-    /// Whether it has a field that needs [`FEATURE_LEVEL_POOLS`].
+    /// Whether it has a field that concerns pools.
     pub(crate) fn uses_pools(&self) -> bool {
         !self.pools.is_empty() || self.preemptible || self.gang.is_some() || self.bid.is_some()
     }
@@ -129,12 +129,6 @@ fn check_gang(run: &RunSpec, size: u32, violations: &mut Violations) {
 /// Checks a job that is valid by itself against the cluster's pools.
 pub(crate) fn check_in_cluster(job: &JobSpec, state: &State) -> Result<(), Error> {
     let run = &job.run;
-    let level = state.feature_level();
-    if run.uses_pools() && level < FEATURE_LEVEL_POOLS {
-        return Err(Error::Conflict(format!(
-            "'pools', 'preemptible', 'gang' and 'bid' need feature level {FEATURE_LEVEL_POOLS}, and the cluster has {level}; upgrade all masters, and remove --feature-level-max"
-        )));
-    }
     let mut violations = Violations::default();
     for (n, pool) in run.pools.iter().enumerate() {
         if role::parent(pool).is_some() || state.role_config(pool).is_none() {

@@ -281,38 +281,6 @@ fn the_starting_deadline_of_metronome_ends_only_a_run_without_room() {
 }
 
 #[test]
-fn what_an_older_leader_would_misread_needs_the_feature_level() {
-    let jobs = scheduled(json!({}));
-    let older = regency_state::State::default();
-    let plan = |request: Request| {
-        request.plan(
-            &jobs.catalog,
-            context(&older, jobs.cluster.now, WallTime(1)),
-        )
-    };
-    let schedule =
-        |cron| Request::CreateSchedule(job_id("tick"), json!({"id": "new", "cron": cron}));
-    for request in [
-        Request::Pause(job_id("tick")),
-        Request::Backfill(job_id("tick"), Default::default()),
-        Request::Submit(
-            job_id("tick"),
-            serde_json::from_value(json!({"indexes": "0"})).unwrap(),
-        ),
-        schedule("0 9 1-7 * 1"),
-        Request::Apply(json!({"id": "a", "run": {"cmd": "echo A=1 > $REGENCY_OUTPUT"}})),
-    ] {
-        assert!(
-            plan(request)
-                .unwrap_err()
-                .to_string()
-                .contains("needs feature level 15")
-        );
-    }
-    assert!(plan(schedule("0 9 * * 1")).is_ok());
-}
-
-#[test]
 fn due_times_behind_a_run_that_hangs_are_a_problem_until_one_succeeds() {
     let mut jobs = overlapping("QUEUE");
     jobs.pass(60);

@@ -74,8 +74,6 @@ const LAUNCHES_MAX: usize = 1_024;
 struct Pass<'p, 'a> {
     now: ClusterTime,
     seed: u64,
-    /// Whether claims are supported: the cluster's feature level is at least `FEATURE_LEVEL_POOLS`.
-    supports_claims: bool,
     /// Whether demands may claim and preempt: the cluster uses pools, and all waiting runs are known.
     may_claim: bool,
     cluster: Cluster<'a>,

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use regency_allocator::{ClusterView, Cycle, FrameworkRole, Options, Turns};
-use regency_state::{FEATURE_LEVEL_POOLS, State};
+use regency_state::State;
 use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES};
 
 use super::admission::OverloadedEngines;
@@ -35,7 +35,7 @@ pub(crate) struct PassInput<'p, 'a> {
     /// `None` while an engine's demands are unknown. Its claims then stay as they are.
     pub(crate) apps: Option<AppDemands<'a>>,
     pub(crate) runs: Option<RunDemands<'a>>,
-    /// Whether the feature level has pools, and a pool is configured or a job uses their features.
+    /// Whether a pool is configured, or a job uses the features of pools.
     pub(crate) uses_pools: bool,
     /// The app or run that each outstanding offer to an engine is meant for.
     pub(crate) assignments: &'p Assignments,
@@ -72,10 +72,8 @@ pub(crate) fn run(input: PassInput<'_, '_>) -> PassResult {
     let mut pass = Pass {
         now: cycle.now,
         seed: cycle.seed,
-        // Claims can be stored from the same feature level as pools. That is all that an app needs to keep the
-        // resources of an instance that restarts.
-        supports_claims: state.feature_level() >= FEATURE_LEVEL_POOLS,
-        // Other waiting work claims and preempts only in a cluster that uses pools, once all runs are known.
+        // An app may always keep the room of an instance that restarts. Other waiting work claims and preempts only in
+        // a cluster that uses pools, once all runs are known.
         may_claim: input.uses_pools && are_runs_known,
         cluster,
         allocator: Turns::new(view, input.options, &cycle),

@@ -1,9 +1,6 @@
 //! The one table of the fields of an app that Marathon lacks. Marathon's clients are shown none of them.
 
-use regency_state::{
-    FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_DELIVERY,
-    FEATURE_LEVEL_DISCOVERY, FEATURE_LEVEL_ROLLOUTS,
-};
+use regency_state::FEATURE_LEVEL_FLOOR;
 
 use super::App;
 
@@ -12,7 +9,7 @@ use super::App;
 pub struct AddedField {
     /// Its name in JSON.
     pub name: &'static str,
-    /// The level that the cluster needs for it.
+    /// The feature level from which on it may be stored.
     pub feature_level: u32,
     /// Whether an update that omits it keeps its value, so that only `null` removes it.
     pub is_kept_if_omitted: bool,
@@ -59,41 +56,32 @@ impl AddedField {
 
 /// All of them.
 pub static ADDED_FIELDS: [AddedField; 11] = [
-    AddedField::new("autoscale", FEATURE_LEVEL_AUTOSCALING, |app| {
+    AddedField::new("autoscale", FEATURE_LEVEL_FLOOR, |app| {
         app.autoscale.is_some()
     })
     .without_restart(|app| app.autoscale = None)
     .removed_if_omitted(),
-    AddedField::new("upstreams", FEATURE_LEVEL_DISCOVERY, |app| {
+    AddedField::new("upstreams", FEATURE_LEVEL_FLOOR, |app| {
         !app.upstreams.is_empty()
     })
     .inherited(),
-    AddedField::new("shutdownDelaySeconds", FEATURE_LEVEL_DISCOVERY, |app| {
+    AddedField::new("shutdownDelaySeconds", FEATURE_LEVEL_FLOOR, |app| {
         app.shutdown_delay_seconds.is_some()
     })
     .without_restart(|app| app.shutdown_delay_seconds = None),
-    AddedField::new("files", FEATURE_LEVEL_APPLICATIONS, |app| {
-        !app.files.is_empty()
-    })
-    .inherited(),
-    AddedField::new("init", FEATURE_LEVEL_APPLICATIONS, |app| {
-        !app.init.is_empty()
-    }),
-    AddedField::new("sidecars", FEATURE_LEVEL_APPLICATIONS, |app| {
+    AddedField::new("files", FEATURE_LEVEL_FLOOR, |app| !app.files.is_empty()).inherited(),
+    AddedField::new("init", FEATURE_LEVEL_FLOOR, |app| !app.init.is_empty()),
+    AddedField::new("sidecars", FEATURE_LEVEL_FLOOR, |app| {
         !app.sidecars.is_empty()
     }),
-    AddedField::new("beforeDeploy", FEATURE_LEVEL_APPLICATIONS, |app| {
+    AddedField::new("beforeDeploy", FEATURE_LEVEL_FLOOR, |app| {
         app.before_deploy.is_some()
     }),
-    AddedField::new("everyAgent", FEATURE_LEVEL_APPLICATIONS, |app| {
-        app.every_agent
-    }),
-    AddedField::new("canary", FEATURE_LEVEL_APPLICATIONS, |app| {
-        app.canary.is_some()
-    })
-    .without_restart(|app| app.canary = None),
-    AddedField::new("expand", FEATURE_LEVEL_ROLLOUTS, |app| app.expand).inherited(),
-    AddedField::new("application", FEATURE_LEVEL_DELIVERY, |app| {
+    AddedField::new("everyAgent", FEATURE_LEVEL_FLOOR, |app| app.every_agent),
+    AddedField::new("canary", FEATURE_LEVEL_FLOOR, |app| app.canary.is_some())
+        .without_restart(|app| app.canary = None),
+    AddedField::new("expand", FEATURE_LEVEL_FLOOR, |app| app.expand).inherited(),
+    AddedField::new("application", FEATURE_LEVEL_FLOOR, |app| {
         app.application.is_some()
     })
     .without_restart(|app| app.application = None),

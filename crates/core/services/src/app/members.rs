@@ -109,16 +109,6 @@ impl App {
         })
     }
 
-    /// Whether it has members, and a field or a Docker parameter names another network than the host's.
-    pub(crate) fn has_members_off_host_network(&self) -> bool {
-        let docker = self.container.iter().flat_map(|it| &it.docker);
-        let mut parameters = docker.flat_map(|it| &it.parameters);
-        self.member_fields().next().is_some()
-            && (self.network_mode() != NetworkMode::Host
-                || parameters
-                    .any(|it| matches!(it.key.as_str(), "net" | "network") && it.value != "host"))
-    }
-
     pub(super) fn member_secret_uses(&self) -> impl Iterator<Item = (String, &str)> {
         self.member_fields().flat_map(|(path, member)| {
             let uses = member.env.iter().flat_map(Environment::secret_uses);

@@ -35,7 +35,6 @@ impl Catalog {
     /// Makes this the catalog of a later state. It costs nothing in a cluster without services.
     pub fn advance(&mut self, state: &State) {
         self.newest_state = state.clone();
-        self.feature_level = state.feature_level();
         self.term = state.term().map_or(0, |it| it.term.0);
         // A cluster has ancestors if it was restored from a backup. Its agents may run apps that the backup lacks.
         let may_have_orphans = state.ancestors().next().is_some();

@@ -1,6 +1,6 @@
 //! The writes that store the last failures of apps, and remove them with their app.
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_FAILURE_HISTORY};
+use regency_state::DocumentWrite;
 use regency_types::DurationMs;
 use regency_workload::store::Store;
 
@@ -18,9 +18,7 @@ pub(super) fn writes<'a>(
     index: &'a AppIndex,
 ) -> impl Iterator<Item = DocumentWrite> + 'a {
     let catalog = inputs.catalog;
-    let may_be_stored = catalog.feature_level >= FEATURE_LEVEL_FAILURE_HISTORY;
-    let outdated = may_be_stored.then_some(&index.with_outdated_failure_history);
-    let ids = outdated.into_iter().flatten();
+    let ids = index.with_outdated_failure_history.iter();
     ids.filter_map(move |id| due_write(inputs, catalog.services.get(id)?))
 }
 

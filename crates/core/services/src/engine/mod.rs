@@ -123,7 +123,7 @@ impl Engine {
         // the documents, such as the progress of a rollout, that must be stored before anything else is done for an
         // app.
         let RoundDecisions {
-            mut kills,
+            kills,
             volumes_to_destroy,
             due_writes,
         } = self.decide_apps(inputs, &directives, &unsettled);
@@ -142,14 +142,11 @@ impl Engine {
         }
 
         // Step 4: add the stops, kills and acknowledgements.
-        let mut stops: Vec<StopPermission> = self
+        let stops: Vec<StopPermission> = self
             .allowed_stops(inputs)
             .take(STOPS_MAX)
             .cloned()
             .collect();
-        // A claim must be written in the same log entry as its kill. A stop without one is a plain kill.
-        let unclaimed = stops.extract_if(.., |it| it.claim.is_none());
-        kills.extend(unclaimed.map(|it| Call::Kill(it.task)));
         calls.extend(kills.into_iter().take(ROUND_MAX));
         let awaits_document_writes = |app: &PathId| due_writes.contains_key(app);
         calls.extend(acknowledgements(catalog, awaits_document_writes));

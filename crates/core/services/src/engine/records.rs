@@ -1,7 +1,7 @@
 //! The updates of three documents of an app, from what its agents report: the comparison with the backup after a
 //! restore, the list of its persistent volumes, and the progress of its rollout.
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS, State};
+use regency_state::{DocumentWrite, State};
 
 use super::RoundInputs;
 use super::directives::DeploymentDirectives;
@@ -17,12 +17,8 @@ pub(super) fn due_writes(
 ) -> Vec<DocumentWrite> {
     let catalog = inputs.catalog;
     let state = &catalog.state;
-    let mut writes = Vec::new();
-    // Older masters do not know these documents.
-    if catalog.feature_level >= FEATURE_LEVEL_ORPHANS {
-        writes = restore::review_update(state, service, directives.awaits_agents_after_restore);
-        writes.extend(volume_ledger_write(state, directives, service));
-    }
+    let mut writes = restore::review_update(state, service, directives.awaits_agents_after_restore);
+    writes.extend(volume_ledger_write(state, directives, service));
     if !directives.awaits_agents_after_restore && service.rollout.has_candidate() {
         let is_attached = inputs.is_attached;
         let after = rollout::next(

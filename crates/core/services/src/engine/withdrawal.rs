@@ -43,7 +43,7 @@ fn replace_stops(catalog: &Catalog, round: &mut Round) {
         match withdrawal(catalog, &stop.task) {
             Some(withdrawal) => round.withdrawals.push(Transaction {
                 withdrawals: vec![withdrawal],
-                claims: stop.claim.into_iter().map(ClaimChange::Put).collect(),
+                claims: vec![ClaimChange::Put(stop.claim)],
                 ..Transaction::default()
             }),
             None => round.stops.push(stop),

@@ -2,22 +2,11 @@
 //!
 //! An *orphan* is an instance or a volume whose app has no definition, as after a restore from an older backup.
 
-use regency_state::{FEATURE_LEVEL_CONTAINERS, FEATURE_LEVEL_ORPHANS, FEATURE_LEVEL_SECRETS};
-
 use crate::app::App;
 use crate::{Error, Service};
 
+/// Refuses a field that some master of a cluster at this level could not read.
 pub(super) fn check_feature_level(app: &App, level: u32) -> Result<(), Error> {
-    if !app.secrets.is_empty() || app.secret_uses().next().is_some() {
-        Error::require_level("a secret", FEATURE_LEVEL_SECRETS, level)?;
-    }
-    if app.has_external_volumes() {
-        Error::require_level("an external volume", FEATURE_LEVEL_CONTAINERS, level)?;
-    }
-    if app.has_members_off_host_network() {
-        let feature = "an init step or sidecar on a network of Docker";
-        Error::require_level(feature, FEATURE_LEVEL_CONTAINERS, level)?;
-    }
     for field in app.added_fields() {
         Error::require_level(&format!("'{}'", field.name), field.feature_level, level)?;
     }
@@ -43,24 +32,7 @@ pub(super) fn refuse_manual_scaling(app: &App) -> Result<(), Error> {
 }
 
 /// Refuses a new app that would harm the orphans of its id.
-pub(super) fn check_takeover(
-    service: &Service,
-    app: &App,
-    feature_level: u32,
-) -> Result<(), Error> {
-    // Volumes that the deletion of an earlier app is about to destroy are no orphans.
-    let has_orphaned_volumes = service.definition().is_none()
-        && service
-            .volumes
-            .values()
-            .any(|volumes| volumes.has_data() && service.deletion_of(volumes).is_none());
-    if has_orphaned_volumes {
-        Error::require_level(
-            "an app whose id has orphaned volumes",
-            FEATURE_LEVEL_ORPHANS,
-            feature_level,
-        )?;
-    }
+pub(super) fn check_takeover(service: &Service, app: &App) -> Result<(), Error> {
     let Some(orphan) = service
         .orphans()
         .find(|it| !service.could_take_over(app, it))
@@ -93,4 +65,25 @@ pub(super) fn check_volumes_unchanged(before: &App, after: &App) -> Result<(), E
         ));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_state::FEATURE_LEVEL;
+
+    use super::*;
+
+    #[test]
+    fn a_field_is_refused_below_its_feature_level() {
+        let app = App {
+            every_agent: true,
+            ..App::default()
+        };
+        let needed = app.added_fields().next().expect("it has one").feature_level;
+        assert!(check_feature_level(&app, needed).is_ok() && needed <= FEATURE_LEVEL);
+        assert!(check_feature_level(&App::default(), needed - 1).is_ok());
+        let refusal = check_feature_level(&app, needed - 1).expect_err("it is too low");
+        let expected = format!("'everyAgent' needs feature level {needed},");
+        assert!(refusal.to_string().contains(&expected), "{refusal}");
+    }
 }

@@ -58,13 +58,13 @@ impl Draft<'_> {
             app.instances = 1;
         }
         self.authorize_definition(app)?;
-        check_feature_level(app, catalog.feature_level)?;
+        check_feature_level(app, catalog.newest_state.feature_level())?;
         self.keep_autoscaled_count(app)?;
         let former_ports = self.former_service_ports(&app.id);
         app.assign_service_ports(&former_ports, &mut self.service_ports)?;
         if let Some(service) = catalog.services.get(&app.id) {
             // The app must match the user, role and volumes of the orphans that it would take over.
-            check_takeover(service, app, catalog.feature_level)?;
+            check_takeover(service, app)?;
         }
         Ok(())
     }

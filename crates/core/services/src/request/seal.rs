@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_ORPHANS};
+use regency_state::DocumentWrite;
 use regency_workload::store::has_free_slot;
 
 use super::{Draft, Plan, dependencies};
@@ -28,8 +28,6 @@ impl Draft<'_> {
         self.regrant_names();
         // Sort the changes into steps, so that each app starts in a later step than its dependencies.
         self.deployment.changes = dependencies::changes(&self)?;
-        self.deployment.apps_await_only_own_dependencies = self.deployment.n_steps() > 1
-            && self.catalog.feature_level >= FEATURE_LEVEL_APPLICATIONS;
         self.take_locks()?;
         // Each check of the caller's rights either sets `is_authorized` or ends the request with an error. So if the
         // flag is unset here, the request touched no app or group, and nothing was checked.
@@ -123,13 +121,11 @@ impl Draft<'_> {
         ];
         for (id, definition) in &self.apps {
             let key = DocumentKey::App(id.clone(), version);
-            // A deletion lists the volumes that it destroys. Below this feature level it is stored as null.
-            let is_deletion = definition.is_none();
-            if is_deletion && self.catalog.feature_level >= FEATURE_LEVEL_ORPHANS {
-                writes.push(key.put(state, &self.deletion(id), author));
-            } else {
-                writes.push(key.put(state, definition, author));
-            }
+            writes.push(match definition {
+                Some(definition) => key.put(state, definition, author),
+                // A deletion lists the volumes that it destroys.
+                None => key.put(state, &self.deletion(id), author),
+            });
         }
         for (id, group) in &self.groups {
             let key = DocumentKey::Group(id.clone());

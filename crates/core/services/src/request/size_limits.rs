@@ -2,8 +2,7 @@
 //!
 //! A request writes one document for each app, group and deployment that it changes, all in one Raft log *entry*. A
 //! `Draft` collects these changes. There are limits for the size of each document, for the size of the entry and its
-//! number of writes, and for the whole document store. Some limits grow with the cluster's *feature level*, which can
-//! rise once all masters are upgraded.
+//! number of writes, and for the whole document store.
 //!
 //! Each version of an app is a separate document, which is rewritten as its rollout progresses. Deleting an app also
 //! writes a version, which lists the instances whose volumes are to be destroyed. A deployment is one document, which
@@ -46,16 +45,13 @@ impl Draft<'_> {
         }
         let (max, advice) = match DocumentKey::parse(&write.key) {
             // A deployment grows with the number of apps that it changes.
-            Some(DocumentKey::Deployment(_)) => (
-                self.limits().document_bytes,
-                self.advice("split the request"),
-            ),
+            Some(DocumentKey::Deployment(_)) => (self.limits().document_bytes, "split the request"),
             // The deletion of an app grows with the number of its instances that have volumes.
             Some(DocumentKey::App(id, _)) if self.is_app_deleted(&id) => (
                 self.limits().document_bytes,
                 "wipe some of its instances first",
             ),
-            // Any other document, such as a version of an app, has the same limit at all feature levels.
+            // Any other document, such as a version of an app, does not grow with the request.
             _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),
         };
         check_bytes(
@@ -95,7 +91,7 @@ impl Draft<'_> {
             .limits()
             .entry_bytes
             .min(self.context.entry_bytes_max.saturating_sub(overhead));
-        check_bytes("the change", bytes, entry_max, self.advice(ENTRY_ADVICE))
+        check_bytes("the change", bytes, entry_max, ENTRY_ADVICE)
     }
 
     /// Checks that the document store can grow by `growth`.
@@ -149,8 +145,7 @@ impl Draft<'_> {
             return Ok(());
         }
         let message = format!(
-            "changes more than {max} apps and groups, less one for each further deployment that it supersedes; {}",
-            self.advice("split the request")
+            "changes more than {max} apps and groups, less one for each further deployment that it supersedes; split the request"
         );
         Err(Error::invalid("/", message))
     }
@@ -163,9 +158,8 @@ impl Draft<'_> {
             return Ok(());
         }
         let message = format!(
-            "the change takes at least {} bytes; the limit is {max}; {}",
-            self.app_bytes,
-            self.advice(ENTRY_ADVICE)
+            "the change takes at least {} bytes; the limit is {max}; {ENTRY_ADVICE}",
+            self.app_bytes
         );
         Err(Error::invalid("/", message))
     }
@@ -181,16 +175,7 @@ impl Draft<'_> {
     }
 
     fn limits(&self) -> DocumentLimits {
-        DocumentLimits::at(self.catalog.feature_level)
-    }
-
-    /// The advice for an exceeded limit: to upgrade if a later feature level raises the limits, or else `otherwise`.
-    fn advice(&self, otherwise: &'static str) -> &'static str {
-        if self.limits() == DocumentLimits::FIRST {
-            "split the request, or upgrade all masters"
-        } else {
-            otherwise
-        }
+        DocumentLimits::at(self.catalog.newest_state.feature_level())
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use regency_state::{DocumentWrite, FEATURE_LEVEL_CONTAINERS};
+use regency_state::DocumentWrite;
 use serde::{Deserialize, Serialize};
 
 use crate::app::App;
@@ -85,7 +85,7 @@ impl Catalog {
     /// behind the agents.
     pub(crate) fn reported_owner_writes(&self) -> Vec<DocumentWrite> {
         let state = &self.state;
-        if state.ancestors().next().is_none() || self.feature_level < FEATURE_LEVEL_CONTAINERS {
+        if state.ancestors().next().is_none() {
             return Vec::new();
         }
         let instances = self.instances_with_external_volumes.iter();

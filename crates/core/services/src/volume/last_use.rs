@@ -1,7 +1,7 @@
 //! The order in which an app's volumes were last used, as far as completed tasks show it.
 //!
 //! The durable record of that order is the *ledger*, a stored document. The order here lives in memory. It gives a
-//! new ledger its first order, and replaces the ledger while the cluster's feature level is too low to store one.
+//! new ledger its first order.
 
 use imbl::Vector;
 use regency_types::{TaskState, WallTime};

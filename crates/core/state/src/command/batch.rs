@@ -16,17 +16,3 @@ pub struct AtomicBatch {
     /// The first refusal is the verdict of all.
     pub commands: Vec<Command>,
 }
-
-impl Command {
-    /// Whether a [`Batch`] may hold it below [`FEATURE_LEVEL_SHARED_ENTRIES`](crate::FEATURE_LEVEL_SHARED_ENTRIES).
-    #[must_use]
-    pub const fn is_in_first_batches(&self) -> bool {
-        matches!(
-            self,
-            Self::ApplyReports(_)
-                | Self::AcknowledgeUpdate(_)
-                | Self::DeclineOffers(_)
-                | Self::ReviveOffers(_)
-        )
-    }
-}

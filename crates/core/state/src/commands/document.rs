@@ -78,7 +78,7 @@ fn check_limit(unit: &str, n: usize, max: usize) -> Result<(), Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, DocumentWrite, RaiseFeatureLevel};
+    use crate::command::{Command, DocumentWrite};
     use crate::commands::fixture::TestCluster;
 
     /// Builds a command from tuples of key, expected version and value size.
@@ -144,14 +144,13 @@ mod tests {
         for (level, n_max, document_max, entry_max) in
             [(6, 100, 256 << 10, 1 << 20), (7, 5_003, 3 << 20, 16 << 20)]
         {
-            let mut given = TestCluster::new();
-            given.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
+            let mut given = TestCluster::at_level(level);
             refused(&mut given, new(0..n_max + 1, 0), n_max);
             refused(&mut given, new(0..1, document_max), document_max);
             refused(&mut given, new(0..6, document_max - 3), entry_max);
             given.ok(new(0..n_max, 0));
         }
-        let mut given = TestCluster::new();
+        let mut given = TestCluster::at_level(6);
         let large = (256 << 10) - 3;
         for key in 0..256 {
             given.ok(new(key..key + 1, large));

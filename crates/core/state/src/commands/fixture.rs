@@ -47,10 +47,16 @@ pub(crate) fn resources(text: &str) -> Resources {
 impl TestCluster {
     /// A cluster in its first term, with nothing in it.
     pub(crate) fn new() -> Self {
+        Self::at_level(crate::FEATURE_LEVEL)
+    }
+
+    /// Like [`Self::new`], for the rules by which old logs are applied.
+    pub(crate) fn at_level(level: u32) -> Self {
         let mut given = Self {
             state: State::default(),
             at: ClusterTime(0),
         };
+        given.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
         given.ok(Command::BeginTerm(begin_term(1)));
         given
     }

@@ -4,8 +4,9 @@
 
 use crate::applied::ApplyResult;
 use crate::command::RaiseFeatureLevel;
+use crate::completed_task;
+use crate::level::FEATURE_LEVEL_SHARED_STORE;
 use crate::state::State;
-use crate::{FEATURE_LEVEL_SHARED_STORE, completed_task};
 
 /// Raises the level. It never goes back; a lower one is no error, so that it may be proposed twice.
 pub(crate) fn raise(state: &mut State, command: RaiseFeatureLevel) -> ApplyResult {
@@ -27,7 +28,7 @@ mod tests {
 
     #[test]
     fn the_level_only_rises() {
-        let mut given = TestCluster::new();
+        let mut given = TestCluster::at_level(1);
         let mut seen = vec![given.state.feature_level()];
         for level in [0, 1, 3, 2, 3] {
             given.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));

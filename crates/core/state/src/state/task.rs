@@ -130,7 +130,7 @@ impl State {
             agent.withdraw_launch(task.launch_seq);
         }
         // From this level on, completed tasks are kept without their payload, and are also bounded in bytes.
-        let is_compacted = self.feature_level() >= crate::FEATURE_LEVEL_SHARED_STORE;
+        let is_compacted = self.feature_level() >= crate::level::FEATURE_LEVEL_SHARED_STORE;
         if let Some(framework) = self.framework_mut(&key.framework) {
             framework.tasks.remove(&key.task);
             if is_compacted {

@@ -20,7 +20,7 @@ mod problems;
 mod record;
 mod steps;
 
-use regency_state::FEATURE_LEVEL_ORPHANS;
+use regency_state::FEATURE_LEVEL_FLOOR;
 
 pub use self::drains::DrainRelease;
 pub use self::problems::{RestoreProblem, problems};
@@ -37,15 +37,15 @@ const HOLDS_PER_ENTRY_MAX: usize = 100;
 
 /// The kinds of documents of a restore.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
-    DocumentKind::new::<record::RestoreRecord>(record::KEY, Store::Settings, FEATURE_LEVEL_ORPHANS),
+    DocumentKind::new::<record::RestoreRecord>(record::KEY, Store::Settings, FEATURE_LEVEL_FLOOR),
     DocumentKind::new::<drains::HeldDrain>(
         drains::DRAIN_PREFIX,
         Store::Settings,
-        FEATURE_LEVEL_ORPHANS,
+        FEATURE_LEVEL_FLOOR,
     ),
     DocumentKind::new::<maintenance::HeldMaintenance>(
         maintenance::MAINTENANCE_PREFIX,
         Store::Settings,
-        FEATURE_LEVEL_ORPHANS,
+        FEATURE_LEVEL_FLOOR,
     ),
 ];

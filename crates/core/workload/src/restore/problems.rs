@@ -3,7 +3,7 @@
 //! A backup may be outdated. So the cluster waits until its agents have reported what they run, and
 //! the backup's drains and maintenance are *held*: suspended until an operator decides on them.
 
-use regency_state::{FEATURE_LEVEL_ORPHANS, State};
+use regency_state::State;
 
 use super::drains::{DRAIN_PREFIX, HeldDrain};
 use super::holds::read_holds;
@@ -47,12 +47,9 @@ pub fn problems(state: &State) -> Vec<RestoreProblem> {
 }
 
 fn waiting_reason(state: &State) -> Option<String> {
-    // 'regency snapshot release' ends the wait by storing a record, which a lower feature level does not have.
-    let can_release = state.feature_level() >= FEATURE_LEVEL_ORPHANS;
     Some(match phase(state) {
         RestorePhase::Active => return None,
         RestorePhase::Unprepared => "its holds could not be stored, see the leader's log; compare the apps with their tasks, then run 'regency snapshot release'".to_owned(),
-        RestorePhase::Idle if !can_release => "no agent has attached; if all are lost, start a new one, or run 'regency agents gone' for each".to_owned(),
         // A backup that is restored only to be read, beside the real cluster, gets no agents and must never act.
         RestorePhase::Idle => "no agent has attached; if none is left, run 'regency snapshot release', but never on a copy for inspection".to_owned(),
         RestorePhase::Reporting(_) => match awaited_agents(state).next() {

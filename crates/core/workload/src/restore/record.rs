@@ -75,8 +75,8 @@ impl RestoreRecord {
     }
 }
 
-/// The current phase. Where there is no record, as in a cluster whose feature level is too low to
-/// store one, it is derived from the agents.
+/// The current phase. Where there is no record, as in a cluster that was restored below feature level 14,
+/// it is derived from the agents.
 pub(super) fn phase(state: &State) -> RestorePhase {
     // The parent is the cluster from whose data this one was restored.
     let Some(parent) = state.ancestors().next_back() else {

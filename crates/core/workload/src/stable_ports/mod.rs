@@ -13,7 +13,7 @@ mod range;
 use std::collections::BTreeMap;
 
 use regency_api::endpoints::{AppPort, Vip};
-use regency_state::{DocumentWrite, FEATURE_LEVEL_DISCOVERY, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_FLOOR, State};
 use regency_wire::upstreams::{BoundUpstream, BoundUpstreams};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -25,11 +25,8 @@ use crate::store::{Owner, Store, has_free_slot};
 use crate::template::Upstreams;
 
 /// The kind of the documents that store the stable ports.
-pub const KIND: DocumentKind = DocumentKind::new::<PortRecord>(
-    "discovery/port/",
-    Store::StablePorts,
-    FEATURE_LEVEL_DISCOVERY,
-);
+pub const KIND: DocumentKind =
+    DocumentKind::new::<PortRecord>("discovery/port/", Store::StablePorts, FEATURE_LEVEL_FLOOR);
 
 /// The role of a port that was bound before its app existed, in a cluster without ACLs; see [`role_of_missing_app`].
 /// The port takes the role of the first app with that id.

@@ -8,28 +8,19 @@
 mod size;
 mod usage;
 
-use regency_state::bounds::DocumentLimits;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_SHARED_STORE, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_FLOOR, State};
 
 pub use self::size::StoreSize;
 pub use self::usage::{Owner, StoreUsage, has_free_slot};
-use crate::document::{self, DocumentKind, JOBS_PREFIX};
+use crate::document::{self, DocumentKind};
 use crate::{Error, Violations};
 
 /// `settings/capacity/STORE` holds the size that an operator has set.
-pub const CAPACITY_KIND: DocumentKind = DocumentKind::new::<StoreSize>(
-    "settings/capacity/",
-    Store::Settings,
-    FEATURE_LEVEL_SHARED_STORE,
-);
+pub const CAPACITY_KIND: DocumentKind =
+    DocumentKind::new::<StoreSize>("settings/capacity/", Store::Settings, FEATURE_LEVEL_FLOOR);
 
 /// The smallest size of a store.
 pub const SIZE_MIN: StoreSize = StoreSize::new(100, 64 << 10);
-/// The limit of all documents together, in a cluster below [`FEATURE_LEVEL_SHARED_STORE`].
-const LEGACY_TOTAL_LIMIT: StoreSize = StoreSize::new(
-    DocumentLimits::FIRST.total_documents,
-    DocumentLimits::FIRST.total_bytes,
-);
 /// Dividing a limit that principals share, such as the size of a store, by this number gives its reserve.
 const RESERVE_DIVISOR: usize = 4;
 
@@ -86,7 +77,7 @@ impl Store {
     #[must_use]
     pub const fn default_size(self) -> StoreSize {
         match self {
-            Self::Services => LEGACY_TOTAL_LIMIT,
+            Self::Services => StoreSize::new(100_000, 64 << 20),
             Self::Jobs => StoreSize::new(150_000, 256 << 20),
             Self::Secrets => StoreSize::new(2_000, 2 << 20),
             Self::Tokens | Self::Scaling | Self::Settings | Self::StablePorts | Self::Failures => {
@@ -121,38 +112,11 @@ impl Store {
     /// The limits of the store. A size that an operator has set overrides `size_from_flags`.
     #[must_use]
     pub fn capacity(self, state: &State, size_from_flags: StoreSize) -> Capacity {
-        if state.feature_level() >= FEATURE_LEVEL_SHARED_STORE {
-            let size = self.setting(state).unwrap_or(size_from_flags);
-            return Capacity {
-                size,
-                reserve: size.fraction(1, RESERVE_DIVISOR),
-                removal_limit: self.size_max_with_reserves(),
-            };
-        }
-        self.legacy_capacity(state, size_from_flags)
-    }
-
-    /// The limits below [`FEATURE_LEVEL_SHARED_STORE`], where all documents count against one total. Services and jobs
-    /// get half of it each. Services get all of it while there are no documents of jobs.
-    fn legacy_capacity(self, state: &State, size_from_flags: StoreSize) -> Capacity {
-        let has_whole_total =
-            self == Self::Services && state.documents(JOBS_PREFIX).next().is_none();
-        let limit = if has_whole_total {
-            LEGACY_TOTAL_LIMIT
-        } else {
-            LEGACY_TOTAL_LIMIT.fraction(1, 2)
-        };
-        let size = StoreSize::new(
-            size_from_flags.documents.min(limit.documents),
-            size_from_flags.bytes.min(limit.bytes),
-        );
+        let size = self.setting(state).unwrap_or(size_from_flags);
         Capacity {
             size,
-            reserve: StoreSize::default(),
-            // There is no reserve at this feature level, so the room for removals lies within the size. The services
-            // crate refuses ordinary requests above 30/32 of the size (see `check_store_capacity`). Removals may use
-            // another 1/32, and the rest is for recording the ends of deployments.
-            removal_limit: size.fraction(31, 32),
+            reserve: size.fraction(1, RESERVE_DIVISOR),
+            removal_limit: self.size_max_with_reserves(),
         }
     }
 

@@ -431,7 +431,15 @@ pub(crate) fn commands() -> Vec<Command> {
     all.push(pools::update_pool());
     let commands = all
         .iter()
-        .filter(|it| it.is_in_first_batches())
+        .filter(|it| {
+            matches!(
+                it,
+                Command::ApplyReports(_)
+                    | Command::AcknowledgeUpdate(_)
+                    | Command::DeclineOffers(_)
+                    | Command::ReviveOffers(_)
+            )
+        })
         .cloned()
         .collect();
     all.push(Command::Batch(regency_state::Batch { commands }));

@@ -154,8 +154,8 @@ impl<'a> Pass<'_, 'a> {
         let demand = lane.current_demand.as_ref()?;
         let role = lane.open_roles.first()?.role;
         let stored_room = self.cluster.remove_assured_claim(&demand.owner);
-        // Keeping room needs a feature level that has claims, and one pass may keep only a limited amount of it.
-        if self.supports_claims && !self.decisions.has_too_much_kept_room() {
+        // One pass may keep only a limited amount of room.
+        if !self.decisions.has_too_much_kept_room() {
             self.set_aside_kept_room(lane_index, role, &stored_room);
         }
         // The predecessor is a running instance that the app wants to replace. It may stop if its successor has room.

@@ -41,11 +41,10 @@ impl<'a> Pass<'_, 'a> {
             return;
         };
         let has_waiting_instances = demand.count > 0;
-        // The successor is queued so that it can claim room before the stop, which requires support for claims. It must
-        // also be alone in the demand, because other instances would otherwise count on the predecessor's room too.
-        let queues_successor = decision == StopDecision::SuccessorLacksRoom
-            && !has_waiting_instances
-            && self.supports_claims;
+        // The successor is queued so that it can claim room before the stop. It must be alone in the demand,
+        // because other instances would otherwise count on the predecessor's room too.
+        let queues_successor =
+            decision == StopDecision::SuccessorLacksRoom && !has_waiting_instances;
         if queues_successor {
             // The successor joins the queue, and may count on the room of its predecessor.
             demand.count = 1;
@@ -88,11 +87,7 @@ impl<'a> Pass<'_, 'a> {
         stored_room: &RoomByNode,
     ) -> Option<Placement> {
         let request = self.queue.lanes[lane_index].placement_request(role)?;
-        let mut entitlement = self.entitlement_from(stored_room, &[predecessor], request.pool());
-        if !self.supports_claims {
-            // The cluster's feature level is too low to claim room beforehand, so room on any node allows the stop.
-            entitlement.nodes.extend(0..self.cluster.nodes.len());
-        }
+        let entitlement = self.entitlement_from(stored_room, &[predecessor], request.pool());
         self.cluster.count_as_ending(predecessor);
         let placement = self.place_entitled(&entitlement, request, 1, RoomRules::default());
         self.cluster.count_as_running(predecessor);
@@ -119,7 +114,7 @@ impl<'a> Pass<'_, 'a> {
         let stop = StopPermission {
             task: predecessor.key.task.clone(),
             shape_digest: lane.shape_digest,
-            claim: self.supports_claims.then_some(claim),
+            claim,
         };
         self.decisions.allow_instance_stop(owner, stop);
         // Until the kill is committed, the app's existing claim must remain. `add_kept_room` keeps its room claimed

@@ -229,9 +229,14 @@ fn offers_for_different_roles_are_refused() {
 
 #[test]
 fn a_refused_launch_of_a_live_task_is_answered_with_its_state_from_level_3_on() {
-    let (mut given, agent, framework, key) = TestCluster::with_task();
-    let offer = given.offer(&framework, &agent, "cpus:1");
+    let mut given = TestCluster::at_level(2);
+    let agent = given.agent(1, "cpus:4");
+    let framework = given.subscribe(None, 1);
+    let key = TestCluster::key(&framework, "t");
     let task = || vec![TestCluster::task("t", &agent, "cpus:1")];
+    let offer = given.offer(&framework, &agent, "cpus:1");
+    given.ok(TestCluster::accept(&framework, &[offer], task()));
+    let offer = given.offer(&framework, &agent, "cpus:1");
     let unused = |given: &TestCluster, offer| Effect::ReofferDeclined {
         offers: vec![given.state.offer(offer).expect("outstanding").clone()],
     };

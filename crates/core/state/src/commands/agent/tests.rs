@@ -1,7 +1,7 @@
 //! Tests of the agent life cycle in the state: registration, epochs, lost tasks, unreachability and return.
 
 use super::*;
-use crate::command::{Command, DeclineOffers, RaiseFeatureLevel};
+use crate::command::{Command, DeclineOffers};
 use crate::commands::fixture::{TestCluster, statuses};
 use crate::model::AgentCommand;
 use regency_types::{AgentEpoch, BootId, ClusterTime};
@@ -198,7 +198,6 @@ fn an_agent_that_can_do_less_is_not_used_by_offers_from_before() {
 #[test]
 fn an_agent_with_a_new_description_is_offered_again_to_frameworks_that_declined_it() {
     let (mut given, agent, framework, _) = TestCluster::with_task();
-    given.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level: 2 }));
     let offer = given.offer(&framework, &agent, "cpus:1");
     given.ok(Command::DeclineOffers(DeclineOffers {
         framework: framework.clone(),

@@ -89,7 +89,7 @@ fn an_invalid_schedule_is_refused_with_the_reason() {
         .map(|n| host(&format!("h{n}")))
         .collect();
     let many = wrong(&mut given, schedule(vec![window(&all)]));
-    assert!(many.starts_with("20001 machines are more"), "{many}");
+    assert!(many.starts_with("100001 machines are more"), "{many}");
 }
 
 #[test]

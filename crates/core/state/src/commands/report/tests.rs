@@ -45,8 +45,7 @@ fn only_an_update_of_a_living_instance_is_acknowledged_when_it_is_applied() {
             false,
         ),
     ] {
-        let mut given = TestCluster::new();
-        given.state.raise_feature_level(level);
+        let mut given = TestCluster::at_level(level);
         let agent = given.agent(1, "cpus:4");
         let framework = given.subscribe(Some(framework.parse().expect("an id")), 1);
         let offer = given.offer(&framework, &agent, "cpus:4");
