@@ -5,16 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use regency_leader_core::batching::{BatchShare, EntryRoom};
 use regency_state::{
     AtomicBatch, Audited, Command, DocumentWrite, Proposal, Refusal, State, WriteDocuments,
 };
 use regency_types::ClusterTime;
-use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
 use regency_workload::stable_ports;
 
-/// The limits of a shared entry. A larger change gets an entry of its own.
-const WRITES_MAX: usize = 2_000;
-const BYTES_MAX: usize = 1 << 20;
 /// The *heads*: every change of apps rewrites the first document, and every change of jobs the second.
 const HEAD_DOCUMENT_KEYS: [&str; 2] = ["services/head", "jobs/head"];
 
@@ -31,14 +28,6 @@ pub(crate) struct Change {
 impl Change {
     pub(crate) fn is_empty(&self) -> bool {
         self.writes.is_empty() && self.command.is_none()
-    }
-
-    fn bytes(&self) -> usize {
-        let writes = self
-            .writes
-            .iter()
-            .map(|it| document::size(it) + WRITE_OVERHEAD_BYTES);
-        ENTRY_OVERHEAD_BYTES + writes.sum::<usize>()
     }
 }
 
@@ -103,59 +92,60 @@ impl PlanBase {
 }
 
 /// The changes that were collected for one log entry.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct EntryDraft {
     writes: BTreeMap<String, DocumentWrite>,
     commands: Vec<Command>,
     audit_records: Vec<Audited>,
-    bytes: usize,
-    bytes_max: usize,
+    room: EntryRoom,
 }
 
 impl EntryDraft {
     pub(super) fn new(proposal_bytes_max: usize) -> Self {
         Self {
-            bytes_max: BYTES_MAX.min(proposal_bytes_max / 2),
-            ..Self::default()
+            writes: BTreeMap::new(),
+            commands: Vec::new(),
+            audit_records: Vec::new(),
+            room: EntryRoom::new(proposal_bytes_max),
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.bytes == 0
+        self.writes.is_empty() && self.commands.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes > self.bytes_max
+        !self.is_empty() && !self.room.is_open()
     }
 
-    /// Whether a change fits into this entry. A second change of a document must wait for the next entry, because
-    /// events are derived from the states between entries.
+    /// Whether a change fits into this entry. An empty one takes any change.
     pub(super) fn has_room(&self, change: &Change) -> bool {
-        if self.is_empty() {
-            return true;
-        }
-        let is_within_limits = self.bytes + change.bytes() <= self.bytes_max
-            && self.writes.len() + change.writes.len() <= WRITES_MAX;
-        is_within_limits && !change.writes.iter().any(|write| self.conflicts_with(write))
+        self.is_empty() || self.room.fits(self.share_of(change).as_ref())
     }
 
-    /// Whether `write` must wait because this entry already writes the same document.
+    /// `None` for a change with a command, which goes alone.
+    fn share_of(&self, change: &Change) -> Option<BatchShare> {
+        let writes = change.writes.iter().filter(|it| !self.absorbs(it));
+        let share = || BatchShare::for_request(writes, change.audit.as_ref());
+        change.command.is_none().then(share)
+    }
+
+    /// Whether `write` is merged with an earlier one of the same document, and so takes no room.
     ///
     /// Two kinds of documents may be written repeatedly, since unrelated requests have them in common. One is the
     /// heads. The other is the record of a stable port (a fixed port number at which tasks reach an app), as long as
     /// its value stays the same: every request that uses the port rewrites it.
-    fn conflicts_with(&self, write: &DocumentWrite) -> bool {
-        let Some(earlier) = self.writes.get(&write.key) else {
-            return false;
-        };
-        let is_same_port =
-            earlier.key.starts_with(stable_ports::KIND.prefix) && earlier.value == write.value;
-        let may_be_rewritten = is_same_port || HEAD_DOCUMENT_KEYS.contains(&&*write.key);
-        !may_be_rewritten
+    fn absorbs(&self, write: &DocumentWrite) -> bool {
+        self.writes.get(&write.key).is_some_and(|earlier| {
+            let is_same_port =
+                earlier.key.starts_with(stable_ports::KIND.prefix) && earlier.value == write.value;
+            is_same_port || HEAD_DOCUMENT_KEYS.contains(&&*write.key)
+        })
     }
 
+    /// Adds a change for which it has room.
     pub(super) fn add(&mut self, change: Change) {
-        self.bytes += change.bytes();
+        self.room.take(self.share_of(&change));
         for write in change.writes {
             // Two writes of one document are merged: the first one's precondition with the last one's value.
             let expected_version = self
@@ -199,5 +189,50 @@ impl EntryDraft {
             }),
             None => command,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_state::ExpireFilters;
+    use regency_workload::document;
+
+    use super::*;
+
+    fn change(keys: &[&str], value: &str) -> Change {
+        let put = |key: &&str| document::put(&State::default(), (*key).to_owned(), &value, None);
+        Vec::from_iter(keys.iter().map(put)).into()
+    }
+
+    #[test]
+    fn only_a_head_or_an_unchanged_port_is_written_twice_in_an_entry() {
+        let mut draft = EntryDraft::new(1 << 20);
+        draft.add(change(
+            &["jobs/head", "jobs/job/a", "discovery/port/1"],
+            "1",
+        ));
+        for (keys, value, fits) in [
+            (["jobs/head", "jobs/job/b"], "2", true),
+            (["jobs/head", "jobs/job/a"], "1", false),
+            (["jobs/head", "discovery/port/1"], "1", true),
+            (["jobs/head", "discovery/port/1"], "2", false),
+        ] {
+            assert_eq!(draft.has_room(&change(&keys, value)), fits, "{keys:?}");
+        }
+    }
+
+    #[test]
+    fn a_large_change_or_a_command_goes_alone() {
+        let large = change(&["jobs/job/a"], &"a".repeat(4096));
+        for alone in [large, Command::ExpireFilters(ExpireFilters).into()] {
+            let mut draft = EntryDraft::new(4096);
+            assert!(draft.has_room(&alone));
+            draft.add(alone.clone());
+            assert!(draft.is_full());
+
+            let mut draft = EntryDraft::new(4096);
+            draft.add(change(&["jobs/job/b"], ""));
+            assert!(!draft.is_full() && !draft.has_room(&alone));
+        }
     }
 }

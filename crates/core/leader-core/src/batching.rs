@@ -2,13 +2,15 @@
 //!
 //! The last entry of the queue is *open*: later commands join it as a [`Batch`](regency_state::Batch). It is closed
 //! when it is full, or when a command would change a task, an agent or a document a second time. Events are derived
-//! from the states between entries, so that would hide the first change.
+//! from the states between entries, so that would hide the first change. The draft in which the master joins the
+//! changes of requests follows the same rule, through [`EntryRoom`].
 
 use std::collections::{BTreeSet, VecDeque};
 
 use regency_resources::Resources;
-use regency_state::{AcceptOffers, Command, DocumentWrite, LaunchSpec, Operation, State};
+use regency_state::{AcceptOffers, Audited, Command, DocumentWrite, LaunchSpec, Operation, State};
 use regency_types::TaskId;
+use regency_workload::document;
 
 use crate::reports;
 
@@ -47,6 +49,20 @@ impl BatchShare {
         let mut share = Self::default();
         share.add_command(command, state)?;
         Some(share)
+    }
+
+    /// The share of a request that writes these documents and this audit record.
+    #[must_use]
+    pub fn for_request<'a>(
+        writes: impl IntoIterator<Item = &'a DocumentWrite>,
+        audit: Option<&Audited>,
+    ) -> Self {
+        let mut share = Self::default();
+        share.add_writes(writes);
+        if let Some(record) = audit {
+            share.add_audit_record(record);
+        }
+        share
     }
 
     /// Only commands whose subjects are known without applying them can share an entry.
@@ -103,7 +119,7 @@ impl BatchShare {
             }
             Command::ExpireFilters(_) => self.add_items(1, 0),
             Command::Audited(c) => {
-                self.add_items(1, c.action.len() + c.object.len());
+                self.add_audit_record(c);
                 c.command
                     .iter()
                     .try_for_each(|it| self.add_command(it, state))?;
@@ -132,12 +148,14 @@ impl BatchShare {
         self.add_task(task);
     }
 
-    fn add_writes(&mut self, writes: &[DocumentWrite]) {
+    fn add_audit_record(&mut self, record: &Audited) {
+        let principal = record.principal.as_ref().map_or(0, String::len);
+        self.add_items(1, principal + record.action.len() + record.object.len());
+    }
+
+    fn add_writes<'a>(&mut self, writes: impl IntoIterator<Item = &'a DocumentWrite>) {
         for write in writes {
-            self.add_items(
-                1,
-                write.key.len() + write.value.as_ref().map_or(0, |it| it.len()),
-            );
+            self.add_items(1, document::size(write));
             self.subjects.insert(Subject::Document(write.key.clone()));
         }
     }
@@ -174,13 +192,64 @@ fn resource_bytes(resources: &Resources) -> usize {
     resources.entries().len() * RESOURCE_BYTES
 }
 
+/// The room that is left in the newest entry. Where a share is `None`, its command needs an entry of its own.
+#[derive(Debug)]
+pub struct EntryRoom {
+    bytes_max: usize,
+    /// What the entry holds, while it is open.
+    taken: Option<BatchShare>,
+}
+
+impl EntryRoom {
+    /// The room before the first entry, at a master that takes proposals of this size.
+    #[must_use]
+    pub fn new(proposal_bytes_max: usize) -> Self {
+        Self {
+            bytes_max: reports::entry_bytes_max(proposal_bytes_max).min(BYTES_MAX),
+            taken: None,
+        }
+    }
+
+    /// Whether there is an entry that further commands may join.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.taken.is_some()
+    }
+
+    /// Whether a command with this share may join the entry.
+    #[must_use]
+    pub fn fits(&self, share: Option<&BatchShare>) -> bool {
+        let (Some(taken), Some(share)) = (&self.taken, share) else {
+            return false;
+        };
+        taken.items + share.items <= ITEMS_MAX
+            && taken.bytes + share.bytes <= self.bytes_max
+            && taken.subjects.is_disjoint(&share.subjects)
+    }
+
+    /// Takes a share from the entry if it fits, and else from a new one. Returns whether it begins an entry.
+    pub fn take(&mut self, share: Option<BatchShare>) -> bool {
+        let fits = self.fits(share.as_ref());
+        match (&mut self.taken, share) {
+            (Some(taken), Some(share)) if fits => {
+                taken.items += share.items;
+                taken.bytes += share.bytes;
+                taken.subjects.extend(share.subjects);
+            }
+            (taken, share) => {
+                *taken = share.filter(|it| it.items < ITEMS_MAX && it.bytes < self.bytes_max);
+            }
+        }
+        !fits
+    }
+}
+
 /// The commands that wait for the log, each with a `T` for its verdict.
 #[derive(Debug)]
 pub struct EntryQueue<T> {
-    bytes_max: usize,
     entries: VecDeque<Vec<(Command, T)>>,
-    /// What the last entry holds, while it is open.
-    open: Option<BatchShare>,
+    /// The room of the last entry.
+    room: EntryRoom,
 }
 
 impl<T> EntryQueue<T> {
@@ -188,39 +257,30 @@ impl<T> EntryQueue<T> {
     #[must_use]
     pub fn new(proposal_bytes_max: usize) -> Self {
         Self {
-            bytes_max: reports::entry_bytes_max(proposal_bytes_max).min(BYTES_MAX),
             entries: VecDeque::new(),
-            open: None,
+            room: EntryRoom::new(proposal_bytes_max),
         }
     }
 
     /// Adds a command with its [`BatchShare::for_command`]. Returns whether it begins an entry.
     pub fn push(&mut self, command: Command, share: Option<BatchShare>, reply: T) -> bool {
-        if let (Some(open), Some(entry), Some(share)) =
-            (&mut self.open, self.entries.back_mut(), &share)
-            && open.items + share.items <= ITEMS_MAX
-            && open.bytes + share.bytes <= self.bytes_max
-            && open.subjects.is_disjoint(&share.subjects)
-        {
-            open.items += share.items;
-            open.bytes += share.bytes;
-            open.subjects.extend(share.subjects.iter().cloned());
+        let begins_entry = self.room.take(share);
+        if !begins_entry && let Some(entry) = self.entries.back_mut() {
             entry.push((command, reply));
-            return false;
+        } else {
+            self.entries.push_back(vec![(command, reply)]);
         }
-        self.entries.push_back(vec![(command, reply)]);
-        self.open = share.filter(|it| it.items < ITEMS_MAX && it.bytes < self.bytes_max);
-        true
+        begins_entry
     }
 
     /// Lets no further command join the last entry.
     pub fn close(&mut self) {
-        self.open = None;
+        self.room.taken = None;
     }
 
     /// The first entry, unless it is open.
     pub fn pop_closed(&mut self) -> Option<Vec<(Command, T)>> {
-        if self.open.is_some() && self.entries.len() == 1 {
+        if self.room.is_open() && self.entries.len() == 1 {
             return None;
         }
         self.entries.pop_front()
