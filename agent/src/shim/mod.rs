@@ -59,7 +59,7 @@ pub(crate) use output::open_stderr;
 pub use protocol::constants::SUBCOMMAND;
 use protocol::constants::{
     CHECK_FLAG, CONTAINER_FLAG, COPY_FLAG, DOCKER_FLAG, ENTER_FLAG, FORK_SERVER_FLAG, INIT_FLAG,
-    LOG_FORMAT, READ_FLAG,
+    LOG_FORMAT,
 };
 
 /// The name in process listings. Without it that would be "exe", after the link that the shim is started from.
@@ -81,11 +81,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     };
     let result = match (flag_or_folder.to_str(), operand) {
         (Some(flag), None) if flag.trim_end() == CHECK_FLAG => check::run(),
-        // `--read` prints only the content. Agents of an earlier release use it after their executable was upgraded.
-        (Some(flag @ (COPY_FLAG | READ_FLAG)), Some(path)) => {
-            let prints_attributes = flag == COPY_FLAG;
-            read_file::run(Path::new(&path), prints_attributes)
-        }
+        (Some(COPY_FLAG), Some(path)) => read_file::run(Path::new(&path)),
         (Some(CONTAINER_FLAG), Some(folder)) => container::run(Path::new(&folder)),
         (Some(DOCKER_FLAG), Some(folder)) => docker::run(Path::new(&folder)),
         (Some(INIT_FLAG), Some(descriptor)) => init::run(&descriptor.to_string_lossy()),

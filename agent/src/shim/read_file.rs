@@ -6,16 +6,14 @@ use std::path::Path;
 
 use crate::os::file_attributes::FileAttributes;
 
-/// Writes the file to standard output, optionally after a line with its attributes.
-pub(super) fn run(path: &Path, with_attributes: bool) -> anyhow::Result<()> {
+/// Writes the file to standard output, after a line with its attributes.
+pub(super) fn run(path: &Path) -> anyhow::Result<()> {
     // Opening a FIFO would block.
     anyhow::ensure!(std::fs::metadata(path)?.is_file(), "it is no file");
     let mut file = File::open(path)?;
     let mut output = io::stdout().lock();
-    if with_attributes {
-        let attributes = FileAttributes::from_metadata(&file.metadata()?);
-        writeln!(output, "{}", serde_json::to_string(&attributes)?)?;
-    }
+    let attributes = FileAttributes::from_metadata(&file.metadata()?);
+    writeln!(output, "{}", serde_json::to_string(&attributes)?)?;
     io::copy(&mut file, &mut output)?;
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! The version field of the JSON that the agent stores or sends to shims, and the rules of compatibility.
 //!
-//! Another release may read this JSON: a new agent finds the containers and shims of an old one, and an old agent whose
-//! executable was replaced starts new shims. So a field keeps its name and meaning for ever, a new field has a default
-//! (`#[serde(default)]`) that means the earlier behaviour, and readers skip unknown fields. Only a change that an older
-//! reader must not skip raises the [`Version`]; such a reader then refuses the document.
+//! Another release may read this JSON: a new agent finds the containers and shims of any old one, and an agent of the
+//! previous release whose executable was replaced starts new shims. So a field keeps its name and meaning for ever, a new
+//! field has a default (`#[serde(default)]`) that means the earlier behaviour, and readers skip unknown fields. Only a
+//! change that an older reader must not skip raises the [`Version`]; such a reader then refuses the document.
 
 use serde::{Deserialize, Serialize};
 

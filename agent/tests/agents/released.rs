@@ -1,12 +1,8 @@
-//! Tests of compatibility with the first release: its work directory, and the specs that it sends to shims.
-//! `tests/released` holds both as that release wrote them; only paths and the boot id were changed.
+//! Test of the work directory of the first release. `tests/released` holds it as that release wrote it; only paths and
+//! the boot id were changed.
 
-use std::io::{Read, Write};
-use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use crate::common::agent::Agent;
 use crate::common::master::{FRAMEWORK, Master};
@@ -114,39 +110,4 @@ async fn a_work_directory_of_the_first_release_is_taken_over_whole() {
         (again.agent_id, again.epoch),
         (attach.agent_id, attach.epoch)
     );
-}
-
-/// An agent whose program file was replaced starts shims of the new release, with the orders that it knows.
-#[test]
-fn orders_of_the_first_release_are_carried_out() {
-    for (name, flag, exit) in [
-        ("task", None, "exited 3\n"),
-        ("container", Some("--container"), "exited 0\n"),
-    ] {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().to_str().expect("a readable path");
-        let order = std::fs::read_to_string(released(&format!("orders/{name}.json")));
-        let order = order.expect("an order").replace("@SANDBOX@", path);
-        let (mut agent, theirs) = UnixStream::pair().expect("a socket");
-        let mut shim = Command::new(env!("CARGO_BIN_EXE_regency-agent-test-shim"))
-            .arg("task-shim")
-            .args(flag)
-            .arg(folder.path())
-            .stdin(OwnedFd::from(theirs))
-            .spawn()
-            .expect("a shim");
-        let mut reply = String::new();
-        agent.write_all(order.as_bytes()).expect("it listens");
-        let mut ready = [0; "ready\n".len()];
-        agent.read_exact(&mut ready).expect("an answer");
-        assert_eq!(&ready, b"ready\n", "{name}");
-        agent.write_all(b"go\n").expect("it listens");
-        agent.read_to_string(&mut reply).expect("an answer");
-        assert_eq!(reply, "running\n", "{name}");
-        shim.wait().expect("its end");
-        for (file, text) in [("started", ""), ("exit", exit), ("stdout", "said\n")] {
-            let found = std::fs::read_to_string(folder.path().join(file));
-            assert_eq!(found.expect("a file"), text, "{name}: {file}");
-        }
-    }
 }

@@ -77,7 +77,6 @@ impl SimAgent {
             report_seq: durable.report_seq,
             command_seq: durable.command_seq,
             digest: None,
-            stores_reservations: true,
         };
         // Use the values from when the agent sent its attach message.
         if let Some(AgentMessage::Attach {

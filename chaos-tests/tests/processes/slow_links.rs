@@ -32,6 +32,7 @@ async fn upload_during_five_pings(link: &Proxy) {
         boot_id: vec![1_u8; 16].into(),
         agent_info: info.encode_to_vec().into(),
         address: "127.0.0.1:0".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         ..rpc::Attach::default()
     });
     let large = ToMaster::ExecutorMessage(rpc::ExecutorMessage {

@@ -29,14 +29,13 @@ use regency_workload::{Error, Rights as _, RunAs};
 use serde_json::{Value, json};
 
 use super::forward::Forwarder;
-use super::responses::redirect;
 use super::workload::{RequestContext, WorkloadError, commit_audit_record};
 use crate::query::task::task_info_without_secrets;
 use crate::workload::{WorkloadRights, run_as};
 
 const JSON: &str = "application/json";
 const RECORDIO: &str = "application/recordio";
-/// Header by which a master asks the leader only to admit a session. A leader of 0.4.0 ignores it, and relays the session.
+/// Header by which a master asks the leader only to admit a session.
 const ADMISSION_ONLY: HeaderName = HeaderName::from_static("regency-admission-only");
 const AGENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Long, because the agent responds only when the command has read the input.
@@ -120,12 +119,7 @@ async fn admit(
     session: &Session,
     program: &str,
 ) -> Result<Response, WorkloadError> {
-    let leader = match request.require_leader().await {
-        // A plain redirect: after `NotLeader` the request would count as repeatable, and a leader of 0.4.0 could run
-        // the command twice.
-        Err(WorkloadError::NotLeader(leader, uri)) => return Ok(redirect(&leader, &uri)),
-        other => other?,
-    };
+    let leader = request.require_leader().await?;
     SessionContainer::find(request, session)?;
     // The audit record omits the program's arguments, which may hold passwords.
     let object = format!("{} {program:.200}", session.task);

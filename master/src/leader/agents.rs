@@ -279,7 +279,6 @@ mod tests {
             report_seq: 0,
             command_seq: 0,
             digest: None,
-            stores_reservations: false,
         }
     }
 

@@ -224,7 +224,7 @@ impl AttachService {
             sender.defer(leader, is_new_agent).await;
             return None;
         };
-        let pings = Pinger::new(leader, attach.follows_ping_schedule);
+        let pings = Pinger::new(leader);
         let attach = match decode_and_check_cluster(leader, *attach, sender) {
             Ok(attach) => attach,
             Err(refusal) => {

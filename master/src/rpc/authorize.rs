@@ -8,7 +8,7 @@ use std::future::ready;
 use regency_auth::{Access, AccessDenied};
 use regency_leader_core::session::AttachRequest;
 use regency_state::model::OwnedId;
-use regency_state::{Command, FEATURE_LEVEL_ACCESS, SetOwner, State};
+use regency_state::{Command, SetOwner, State};
 use regency_types::AgentId;
 
 use crate::access::permissions;
@@ -102,12 +102,10 @@ fn claimed_agents<'a>(state: &'a State, attach: &'a AttachRequest) -> Vec<&'a Ag
     claimed_ids
 }
 
-/// The command that binds an agent to the name in its certificate; `None` if it is bound, or the feature level is too
-/// low.
+/// The command that binds an agent to the name in its certificate; `None` if it is bound.
 pub(super) fn set_owner_command(state: &State, agent: &AgentId, name: &str) -> Option<Command> {
     let owned = OwnedId::Agent(agent.clone());
-    let needs_owner =
-        state.feature_level() >= FEATURE_LEVEL_ACCESS && state.owner(&owned) != Some(name);
+    let needs_owner = state.owner(&owned) != Some(name);
     needs_owner.then(|| {
         Command::SetOwner(SetOwner {
             owned,

@@ -167,7 +167,6 @@ pub(crate) fn attach(message: wire::Attach) -> Result<AttachRequest, MessageErro
         highest_term: Term(message.highest_term),
         spec,
         has_domain: info.domain.is_some(),
-        stores_reservations: message.stores_reservations,
         report_seq: message.report_seq,
         command_seq: message.command_seq,
         digest: <[u8; 16]>::try_from(message.digest.as_ref())

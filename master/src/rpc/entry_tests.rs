@@ -140,11 +140,7 @@ fn tasks_unknown_to_a_restored_cluster_are_adopted_in_parts() {
         tasks: tasks.collect(),
         continues_in_next_entry: false,
     };
-    // Older masters do not know parts.
-    let bytes_max = entry_bytes_max(PROPOSAL_BYTES_MAX);
-    let whole = split_inventory(command.clone(), bytes_max, 2);
-    assert_eq!(whole, std::slice::from_ref(&command));
-    let entries = split_inventory(command, bytes_max, 3);
+    let entries = split_inventory(command, entry_bytes_max(PROPOSAL_BYTES_MAX));
     assert!(entries.len() > 4, "{}", entries.len());
     for entry in entries {
         let infos = entry.tasks.iter().filter_map(|task| task.spec.as_ref());

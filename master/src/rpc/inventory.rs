@@ -83,8 +83,8 @@ fn roles_by_framework(
     roles
 }
 
-/// The spec of a recovered framework, or a placeholder. Agents of release 0.3.0 report no `FrameworkInfo`, nor does
-/// an agent that knows the framework only from a launch that the masters cancelled before it arrived.
+/// The spec of a recovered framework, or a placeholder. An agent reports no `FrameworkInfo` if it knows the
+/// framework only from a launch that the masters cancelled before it arrived.
 fn framework_spec(
     id: &FrameworkId,
     roles: BTreeSet<String>,

@@ -11,13 +11,6 @@ use crate::metrics::mesos::{self, Count, count_either};
 pub(super) fn log_and_count(session: &Session, notice: Notice) {
     match notice {
         Notice::Attached(attachment) => {
-            // An agent is adopted if it comes from the cluster that this one was restored from.
-            if attachment == Attachment::Adopted && !session.attach().stores_reservations {
-                tracing::warn!(
-                    agent_id = session.agent().map(tracing::field::display),
-                    "adopted agent is too old to report health and idle volumes; see docs/operating/adoption.md"
-                );
-            }
             let result = match attachment {
                 Attachment::Adopted => "adopted",
                 Attachment::Resynced => "resynced",

@@ -183,11 +183,11 @@ impl<'a> SessionDriver<'a> {
     }
 
     /// Whether the agent sent no byte for the whole timeout, while this leader listened.
-    fn is_silent(&mut self) -> bool {
+    fn is_silent(&self) -> bool {
         let leader = self.leader;
         let now_ms = self.leader.clock.monotonic_ms();
         let presence = self.session.agent().map(|id| leader.presence(id, now_ms));
-        presence.is_some_and(|presence| presence.silent >= self.pings.timeout(leader))
+        presence.is_some_and(|presence| presence.silent >= leader.ping_schedule().timeout)
     }
 
     /// Passes an input to the session, with the newest state.
@@ -325,7 +325,7 @@ impl<'a> SessionDriver<'a> {
             }
             .log();
         }
-        self.pings.start_schedule(self.leader, &agent, generation);
+        self.pings.start_schedule(self.leader, generation);
         self.attachment = Some(AttachmentGuard {
             leader: self.leader,
             agent,

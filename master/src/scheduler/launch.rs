@@ -313,9 +313,7 @@ mod tests {
                 ..v1::ContainerInfo::default()
             });
         };
-        let of_first_release = refusal(docker);
-        assert!(of_first_release.contains("--containerizers"));
-        assert!(of_first_release.contains("a.example runs version 0.1.0"));
+        assert!(refusal(docker).contains("--containerizers"));
         let without = task_on(&agent(&["limits"]), docker);
         assert!(matches!(without, LaunchSpec::Invalid { .. }), "{without:?}");
         let with = task_on(&agent(&["docker"]), docker);

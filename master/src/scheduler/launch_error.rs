@@ -14,14 +14,6 @@ pub(super) enum LaunchError {
     Validation(InvalidTask),
     #[error("{missing}")]
     MissingAbility { missing: String },
-    #[error(
-        "{missing}. Agent {hostname} runs version {version}, which may have to be upgraded first"
-    )]
-    OldAgent {
-        missing: String,
-        hostname: String,
-        version: String,
-    },
 
     #[error("{subject} uses invalid resources: {error}")]
     Resources {

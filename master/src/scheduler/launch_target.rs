@@ -58,20 +58,9 @@ impl LaunchTarget<'_> {
             return Ok(());
         };
         let agent_abilities = abilities::from_names(&agent.abilities);
-        let Some(missing) =
-            abilities::explain_missing(&abilities::needed_by_task(task), &agent_abilities)
-        else {
-            return Ok(());
-        };
-        let predates_abilities = agent.abilities.is_empty();
-        Err(if predates_abilities {
-            LaunchError::OldAgent {
-                missing,
-                hostname: agent.hostname.clone(),
-                version: agent.version.clone(),
-            }
-        } else {
-            LaunchError::MissingAbility { missing }
-        })
+        match abilities::explain_missing(&abilities::needed_by_task(task), &agent_abilities) {
+            None => Ok(()),
+            Some(missing) => Err(LaunchError::MissingAbility { missing }),
+        }
     }
 }

@@ -60,8 +60,7 @@ pub(super) fn command(
 }
 
 /// Replaces the user in a registration by the framework's stored one: a repeated SUBSCRIBE cannot change it, as in
-/// Mesos (`Framework::update` in `src/master/framework.cpp`). It is replaced in the encoded info too, since a leader of
-/// release 0.2 would send that to agents.
+/// Mesos (`Framework::update` in `src/master/framework.cpp`). It is replaced in the encoded info too.
 pub(super) fn keep_user(state: &State, registration: &mut ParsedRegistration) {
     let record = registration
         .framework

@@ -203,7 +203,7 @@ async fn exchange_messages(
     if let Some(first) = &handshake.first_message {
         outcome.is_own_cluster =
             !handshake.own_cluster.is_empty() && first.cluster_id == handshake.own_cluster;
-        // Masters of earlier releases ignore `own_cluster_only`, so the agent compares the clusters too.
+        // Only a leader checks `own_cluster_only`, and the follower of another cluster would name its own leader.
         if context.target.is_learnt && !outcome.is_own_cluster {
             bail!(
                 "this master is not of the agent's cluster; to join its cluster, name it in --master"

@@ -77,7 +77,6 @@ impl<H: Host> Driver<H> {
                 self.master_hostname = std::mem::take(&mut attached.master_hostname);
             }
             Some(WireMessage::ResyncRequest(request)) => {
-                self.master_accepts_split_resync = request.parts;
                 self.reservations.known_volumes = std::mem::take(&mut request.known_volumes);
             }
             _ => {}
@@ -113,12 +112,7 @@ impl<H: Host> Driver<H> {
             // the masters would report the mismatch as a bug.
             attach.digest.clear();
         }
-        let messages = if self.master_accepts_split_resync {
-            resync::split_if_too_large(message)
-        } else {
-            vec![message]
-        };
-        for message in messages {
+        for message in resync::split_if_too_large(message) {
             // Lost messages are sent again after the next attachment, when both sides compare sequence numbers.
             match outbound.try_send(message) {
                 Ok(()) => {}

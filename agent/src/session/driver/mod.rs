@@ -96,8 +96,6 @@ pub(crate) struct Driver<H> {
     master_hostname: String,
     /// Tasks whose executors cannot be given what they need, with the cause.
     failed_grants: BTreeMap<LaunchId, String>,
-    /// Whether the master accepts a Resync, the full list of what this agent runs, in several messages.
-    master_accepts_split_resync: bool,
     reservations: Reservations,
 }
 
@@ -145,7 +143,6 @@ impl<H: Host> Driver<H> {
             disk_full: false,
             master_hostname: String::new(),
             failed_grants: BTreeMap::new(),
-            master_accepts_split_resync: false,
             reservations: Reservations::new(paths),
         }
     }

@@ -36,10 +36,6 @@ pub(crate) const INIT_FLAG: &str = "--init";
 /// ([`crate::os::file_attributes::FileAttributes`]), and then its content.
 pub(crate) const COPY_FLAG: &str = "--copy";
 
-/// `--read FILE` is like [`COPY_FLAG`], but prints only the content. An agent of an earlier release uses it if it keeps
-/// running after its executable was upgraded.
-pub(crate) const READ_FLAG: &str = "--read";
-
 // The files in the shim's folder.
 
 /// Created by the agent, and renamed to [`STARTED_FILE`] by the shim. It is the proof that a command never started: a

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::os::files;
 
-/// In the environment of a shim: the path of the file. Agents of earlier releases name none.
+/// In the environment of a shim: the path of the file.
 pub(crate) const VARIABLE: &str = "REGENCY_DROPPED_OUTPUT_FILE";
 /// Digits of the largest count.
 const DIGITS: usize = 20;

@@ -40,14 +40,7 @@ pub(crate) fn time(folder: &Path) -> Option<WallTime> {
 /// # Errors
 /// Any I/O error.
 pub(crate) fn mark_started(folder: &Path) -> io::Result<()> {
-    let started = folder.join(STARTED_FILE);
-    match std::fs::rename(folder.join(WAITING_FILE), &started) {
-        // Agents of 0.4.0 and earlier create no such file.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            files::create_private(&started).map(drop)
-        }
-        result => result,
-    }
+    std::fs::rename(folder.join(WAITING_FILE), folder.join(STARTED_FILE))
 }
 
 /// Formats `exit` for the file.

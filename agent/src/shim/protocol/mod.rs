@@ -1,7 +1,8 @@
 //! The protocol between the agent and its shims: a spec and a handshake on a socket, and files in the shim's folder.
 //!
-//! The two may be of different releases: a new agent finds the shims of an old one, and an old agent whose executable
-//! was replaced starts new shims. So no format here changes, see [`crate::store::format_version`].
+//! The two may be of different releases: a new agent finds the shims of any old one, and an agent of the previous
+//! release whose executable was replaced starts new shims. So no format here changes, see
+//! [`crate::store::format_version`].
 //!
 //! * [`spec`]: the line that describes what to run. That of a Docker container is [`super::docker::spec`].
 //! * [`constants`]: flags of the subcommand, handshake messages, signals, file names.

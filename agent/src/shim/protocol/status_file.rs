@@ -53,7 +53,7 @@ pub(super) fn deliver(path: &Path, content: &str) -> io::Result<()> {
 }
 
 /// # Errors
-/// When the agent is down, has too many unread datagrams, or is of 0.4.0 or earlier.
+/// When the agent is down, or has too many unread datagrams.
 pub(crate) fn send_to_agent(path: &Path, content: &str) -> io::Result<()> {
     let epoch = std::env::var(AGENT_EPOCH).map_err(io::Error::other)?;
     let file = UnwrittenFile {

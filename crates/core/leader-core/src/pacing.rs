@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-/// The ping interval of a small cluster, which earlier releases have in any cluster.
+/// The ping interval of a small cluster.
 const PING_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// When a new agent claims the id or address of a known one, the known agent has 10 s to show that it is alive (see
 /// `last_contact`). A ping must reach it in that time.

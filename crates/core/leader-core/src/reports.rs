@@ -19,8 +19,6 @@ use regency_types::{BATCH_BYTES_MAX, BatchLimit, split_into_batches};
 const REPORTS_MAX: usize = 512;
 /// Upper estimate of the bytes for ids and numbers of a report, or of the entry itself.
 const OVERHEAD_BYTES: usize = 1024;
-/// The feature level from which an inventory, or a resync of executors, may span several entries.
-const FEATURE_LEVEL_SPLIT_RESYNCS: u32 = 3;
 
 /// Returns the maximum bytes of reports per entry, for a log that accepts `proposal_bytes_max`.
 #[must_use]
@@ -72,13 +70,9 @@ pub fn split_resync(command: ResyncAgent, bytes_max: usize) -> Vec<ResyncAgent> 
         .collect()
 }
 
-/// Splits the inventory of an agent after a restore. Below `FEATURE_LEVEL_SPLIT_RESYNCS` it is one entry,
-/// however large.
+/// Splits the inventory of an agent after a restore.
 #[must_use]
-pub fn split_inventory(command: TakeInventory, bytes_max: usize, level: u32) -> Vec<TakeInventory> {
-    if level < FEATURE_LEVEL_SPLIT_RESYNCS {
-        return vec![command];
-    }
+pub fn split_inventory(command: TakeInventory, bytes_max: usize) -> Vec<TakeInventory> {
     let bytes = |task: &InventoryTask| {
         status_bytes(&task.report)
             + task
@@ -104,17 +98,9 @@ pub fn split_inventory(command: TakeInventory, bytes_max: usize, level: u32) -> 
         .collect()
 }
 
-/// Splits a resync of all executors of an agent. Below `FEATURE_LEVEL_SPLIT_RESYNCS` it is one entry, however
-/// large.
+/// Splits a resync of all executors of an agent.
 #[must_use]
-pub fn split_executors(
-    command: ResyncExecutors,
-    bytes_max: usize,
-    level: u32,
-) -> Vec<ResyncExecutors> {
-    if level < FEATURE_LEVEL_SPLIT_RESYNCS {
-        return vec![command];
-    }
+pub fn split_executors(command: ResyncExecutors, bytes_max: usize) -> Vec<ResyncExecutors> {
     let bytes =
         |executor: &ReportedExecutor| executor.spec.as_ref().map_or(0, |spec| spec.info.len());
     let parts = distribute_payloads(&command.executors, bytes_max, bytes, |executor| {

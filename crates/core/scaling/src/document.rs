@@ -50,6 +50,7 @@ pub(crate) struct Machine {
     pub(crate) may_have_volumes: bool,
     /// Whether the cluster was restored from a backup while the agent or the masters were too old to report volumes
     /// that no task uses. The machine may then hold data that the backup does not list, even after an upgrade.
+    /// Only releases up to 0.5.0 set it.
     #[serde(
         rename = "has_partial_inventory",
         default,

@@ -8,7 +8,6 @@
 //! | [`program`], `call_log` | the calls of the operator's program, and the memory of their results |
 //! | `snapshot` | the machines of a round, joined with their agents |
 //! | `listing` | the machines that exist according to that program |
-//! | `volumes` | the checks for data on a machine |
 //! | `lifecycle` | the next step of each machine |
 //! | `sizing` | the machines that are added, taken back and given up |
 //! | `scale_in`, `status` | the commands that shrink groups, and the report for operators |
@@ -30,7 +29,6 @@ mod sizing;
 mod snapshot;
 mod status;
 mod template;
-mod volumes;
 
 pub use document::{DOCUMENT_KINDS, has_documents};
 pub use name::MachineName;

@@ -21,7 +21,6 @@ use crate::listing::ListedMachines;
 use crate::name::MachineName;
 use crate::program::{Operation, ProgramCall};
 use crate::snapshot::{GroupMember, GroupSnapshot};
-use crate::volumes::{has_volumes, may_have_unreported_volumes};
 
 /// Most documents in one log entry.
 const WRITES_MAX: usize = 500;
@@ -141,8 +140,7 @@ impl MachineLifecycle<'_, '_> {
         // reported to the restored cluster, the record is written with the current time, which ends that protection.
         let needs_rewrite_after_restore =
             self.snapshot.is_from_backup(record) && !self.snapshot.awaits_agents_after_restore;
-        let has_volume_change = updated_record.may_have_volumes != record.may_have_volumes
-            || updated_record.may_have_unreported_volumes != record.may_have_unreported_volumes;
+        let has_volume_change = updated_record.may_have_volumes != record.may_have_volumes;
         if needs_rewrite_after_restore || has_volume_change {
             return MachineTransition::UpdateRecord(updated_record);
         }
@@ -238,14 +236,12 @@ impl MachineLifecycle<'_, '_> {
 
 /// The record of a machine with this agent.
 fn running_record(record: &Machine, agent: &Agent, inputs: &ScalerInputs<'_>) -> Machine {
-    let may_have_unreported_volumes = may_have_unreported_volumes(inputs.state, record, agent);
     Machine {
         phase: MachinePhase::Running(agent.id.clone()),
         since: inputs.now,
         may_have_volumes: agent.awaits_inventory
-            || has_volumes(agent)
-            || may_have_unreported_volumes,
-        may_have_unreported_volumes,
+            || !agent.checkpointed.persistent_volumes().is_empty()
+            || record.may_have_unreported_volumes,
         ..record.clone()
     }
 }

@@ -14,7 +14,6 @@ use crate::document::MachinePhase;
 use crate::name::{GroupName, MachineName, cluster_in_machine_name};
 use crate::program::{Operation, ProgramSettings};
 use crate::snapshot::GroupSnapshot;
-use crate::volumes::has_volumes;
 
 /// An unreachable agent is marked gone when so many listings in a row lack its machine.
 const ABSENCES_MAX: u32 = 2;
@@ -145,7 +144,7 @@ impl ListedMachines {
             return false;
         }
         // Marking an agent gone would give up its persistent volumes.
-        !has_volumes(agent)
+        agent.checkpointed.persistent_volumes().is_empty()
     }
 
     /// If all machines and many agents vanish together, the masters are probably cut off from them.

@@ -13,7 +13,6 @@ use regency_state::{AgentDrained, Command, SetEvacuation, WriteDocuments};
 use crate::document::ScalingDocument as _;
 use crate::sizing::{GroupSizer, SizingPlan};
 use crate::snapshot::GroupMember;
-use crate::volumes::may_have_unreported_volumes;
 
 /// The commands that start, cancel and finish evacuations, and then those that cancel requests for machines.
 pub(crate) fn commands(sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> Vec<Command> {
@@ -50,8 +49,8 @@ fn evacuation_step(
         return None;
     }
     // The agent is already leaving. Volumes and reservations would be lost with its machine, so they make it stay.
-    let may_have_volumes_or_reservations = !agent.checkpointed.is_empty()
-        || may_have_unreported_volumes(sizer.inputs.state, &member.record, agent);
+    let may_have_volumes_or_reservations =
+        !agent.checkpointed.is_empty() || member.record.may_have_unreported_volumes;
     if may_have_volumes_or_reservations {
         return Some(cancel_evacuation(agent));
     }

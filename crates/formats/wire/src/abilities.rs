@@ -12,7 +12,6 @@ use std::fmt::Write as _;
 pub use self::needs::{has_image, has_own_network, needed_by_executor, needed_by_task};
 
 const WITH_DOCKER: &str = "--containerizers=docker,mesos";
-const WITH_NEWER_DOCKER: &str = "--containerizers=docker,mesos, in release 0.3.0 or later";
 
 /// An optional feature of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,8 +76,6 @@ impl Ability {
 
     /// Abilities that an agent announces without enforcing them, if it was started without `--isolation`. It accepts
     /// tasks that need them and ignores those settings, as Mesos does without the isolator.
-    ///
-    /// Agents of the first release ignore the same settings, but announce no abilities at all.
     pub const IGNORED_WITHOUT_ISOLATOR: [Self; 4] =
         [Self::Rlimits, Self::Capabilities, Self::Seccomp, Self::Ipc];
 
@@ -134,11 +131,11 @@ impl Ability {
     /// The flags or release that give an agent this ability; `None` if no agent of this release has it.
     const fn agent_requirement(self) -> Option<&'static str> {
         match self {
-            Self::Docker => Some(WITH_DOCKER),
-            Self::DockerExecutors | Self::Images => Some(WITH_NEWER_DOCKER),
-            Self::VolumeDrivers | Self::MemberNetworks => {
-                Some("--containerizers=docker,mesos, in release 0.5.0 or later")
-            }
+            Self::Docker
+            | Self::DockerExecutors
+            | Self::Images
+            | Self::VolumeDrivers
+            | Self::MemberNetworks => Some(WITH_DOCKER),
             Self::Volumes => Some("'filesystem/linux' in --isolation"),
             Self::Limits => Some("'cgroups/cpu,cgroups/mem' in --isolation"),
             Self::Rlimits => Some("'posix/rlimits' in --isolation"),
@@ -163,10 +160,6 @@ pub fn to_names(abilities: &BTreeSet<Ability>) -> Vec<String> {
 /// of this release needs them.
 #[must_use]
 pub fn from_names(names: &[String]) -> BTreeSet<Ability> {
-    // An agent of the first release. It accepts the fields that it ignores, so these count as its abilities.
-    if names.is_empty() {
-        return BTreeSet::from(Ability::IGNORED_WITHOUT_ISOLATOR);
-    }
     let is_named = |ability: &Ability| names.iter().any(|name| name == ability.as_str());
     Ability::ALL.into_iter().filter(is_named).collect()
 }
@@ -199,8 +192,8 @@ mod tests {
     #[test]
     fn what_is_missing_is_named_with_the_flag_that_gives_it() {
         let needed = BTreeSet::from([Ability::Docker, Ability::Rlimits]);
-        let first_release = from_names(&[]);
-        let text = explain_missing(&needed, &first_release).expect("it has no Docker");
+        let plain = BTreeSet::from(Ability::IGNORED_WITHOUT_ISOLATOR);
+        let text = explain_missing(&needed, &plain).expect("it has no Docker");
         assert!(text.contains("--containerizers=docker,mesos"), "{text}");
         assert!(!text.contains("rlimit"), "they are ignored there: {text}");
         let isolating = from_names(&["limits".to_owned(), "of a later release".to_owned()]);

@@ -54,8 +54,9 @@ pub fn http2_channel(
     ))
 }
 
-/// A channel that uses the direct transport, and HTTP/2 if the server does not know that. A response over HTTP/2 has
-/// its [`http::StatusCode`] as an extension, because tonic hides it (`create_response` in `src/client/grpc.rs`).
+/// A channel that uses the direct transport, and HTTP/2 if the server is a gRPC proxy or a wrong port. A response over
+/// HTTP/2 has its [`http::StatusCode`] as an extension, because tonic hides it (`create_response` in
+/// `src/client/grpc.rs`).
 ///
 /// # Errors
 /// When `address` is not of the form `host:port`.

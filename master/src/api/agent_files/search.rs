@@ -57,7 +57,7 @@ impl AgentFileClient<'_> {
         Ok(Json(sandboxes).into_response())
     }
 
-    /// The owners of an executor's sandboxes; none if the agent refuses the search, as earlier releases do.
+    /// The owners of an executor's sandboxes; none if the agent refuses the search.
     pub(super) async fn sandbox_owners(
         self,
         framework: &str,

@@ -278,7 +278,6 @@ fn empty_checkpoint(spec: AgentSpec, epoch: AgentEpoch) -> AttachRequest {
         report_seq: 0,
         command_seq: 0,
         digest: None,
-        stores_reservations: true,
     }
 }
 

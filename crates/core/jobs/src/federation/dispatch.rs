@@ -37,8 +37,6 @@ struct PeerMemory {
     unanswered_since: Option<ClusterTime>,
     /// Whether the peer knows that no placement is open.
     knows_all_placements_ended: bool,
-    /// Whether its last response said so. A peer of an earlier release refuses a request with a hold.
-    takes_holds: bool,
     /// The last result for each class of runs.
     probes: BTreeMap<ClassDigest, ProbeResult>,
 }
@@ -68,7 +66,7 @@ impl Dispatcher {
     pub fn prepare(&mut self, view: &View<'_>, home: &str, peer: &str) -> Option<Exchange> {
         let memory = self.peers.entry(peer.to_owned()).or_default();
         let last_probe_time = |class: ClassDigest| Some(memory.probes.get(&class)?.at);
-        let exchange = Exchange::new(view, home, peer, memory.takes_holds, last_probe_time);
+        let exchange = Exchange::new(view, home, peer, last_probe_time);
         // Results are kept only for the classes that still have waiting runs.
         memory.probes = exchange
             .candidates
@@ -101,7 +99,6 @@ impl Dispatcher {
     ) -> Result<PeerResponse, ExchangeError> {
         let request = &exchange.request;
         let memory = self.peers.entry(request.peer.clone()).or_default();
-        memory.takes_holds = result.as_ref().is_ok_and(|it| it.takes_holds);
         let response = result?;
         if response.probe_answers.len() != request.probes.len()
             || response.highest_seen_number > NUMBER_MAX

@@ -49,7 +49,8 @@ pub(super) struct PlacementOrder {
     pub(super) action: OrderAction,
     /// The revision of the last report that the home has committed.
     pub(super) revision: Option<u64>,
-    /// Whether the run must start no further attempt. Absent, which changes nothing, unless the peer takes holds.
+    /// Whether the run must start no further attempt. A home of 0.5.0 omits it until its first response,
+    /// which changes nothing.
     #[serde(rename = "held", default, skip_serializing_if = "Option::is_none")]
     pub(super) is_held: Option<bool>,
 }
@@ -107,7 +108,7 @@ pub struct PeerResponse {
     /// One for each probe.
     #[serde(rename = "room")]
     pub(super) probe_answers: Vec<ProbeAnswer>,
-    /// Whether all its masters know the field `held` of an order.
+    /// Always true. Only a home of 0.5.0 reads it, and sends no hold without it.
     #[serde(default)]
     pub(super) takes_holds: bool,
 }

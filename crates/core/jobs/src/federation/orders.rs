@@ -41,7 +41,6 @@ impl Exchange {
         view: &View<'_>,
         home: &str,
         peer: &str,
-        takes_holds: bool,
         last_probe: impl Fn(ClassDigest) -> Option<ClusterTime>,
     ) -> Self {
         let catalog = view.catalog;
@@ -65,7 +64,7 @@ impl Exchange {
             request,
             ..Self::default()
         };
-        exchange.add_orders(view, peer, takes_holds);
+        exchange.add_orders(view, peer);
         exchange.add_probes(catalog, candidates(view, peer), last_probe);
         exchange
     }
@@ -105,7 +104,7 @@ impl Exchange {
     /// not started in time, to start it, or else only to report its state.
     ///
     /// A run whose author has lost the rights at home is recalled if it has not started, and otherwise held.
-    fn add_orders(&mut self, view: &View<'_>, peer: &str, takes_holds: bool) {
+    fn add_orders(&mut self, view: &View<'_>, peer: &str) {
         let catalog = view.catalog;
         // Placements from before a restore of either cluster have another `pair`, and get no orders.
         let mut open: Vec<_> = catalog
@@ -137,7 +136,7 @@ impl Exchange {
                 PlacementOrder {
                     action,
                     revision: placement.revision,
-                    is_held: takes_holds.then_some(is_held),
+                    is_held: Some(is_held),
                 },
             );
         }

@@ -337,7 +337,7 @@ fn an_array_starts_no_index_in_the_peer_while_its_author_lacks_the_rights_at_hom
     peers.exchange(|_| {});
     assert!(peers.west.tasks()[0].kill.is_none());
     peers.west.exit(0);
-    // A new leader does not know yet that the peer takes holds.
+    // A new leader keeps the hold.
     peers.dispatcher = Dispatcher::default();
     peers.exchange(|_| {});
     assert_eq!(peers.west.running(), [""; 0]);
@@ -345,17 +345,4 @@ fn an_array_starts_no_index_in_the_peer_while_its_author_lacks_the_rights_at_hom
     peers.rights_at_home.0 = true;
     peers.exchange(|_| {});
     assert_eq!(peers.west.running().len(), 1);
-}
-
-#[test]
-fn a_peer_of_an_earlier_release_is_sent_no_hold() {
-    let mut peers = Peers::new(&["west"], 1);
-    for is_allowed in [true, false] {
-        peers.rights_at_home.0 = is_allowed;
-        peers.exchange(|message| {
-            message.as_object_mut().unwrap().remove("takes_holds");
-            assert_eq!(message.pointer("/orders/1/held"), None);
-        });
-        assert_eq!(peers.east.states("work"), [RunState::Running]);
-    }
 }

@@ -9,8 +9,7 @@
 
 use regency_state::model::{Agent, AgentSpec};
 use regency_state::{
-    AdoptAgent, Command, FEATURE_LEVEL_ABILITIES, FEATURE_LEVEL_ORPHANS, Outcome, Refusal,
-    RegisterAgent, ReregisterAgent, State, Verdict,
+    AdoptAgent, Command, Outcome, Refusal, RegisterAgent, ReregisterAgent, State, Verdict,
 };
 use regency_types::digest::Digest;
 use regency_types::{AgentEpoch, AgentId, BootId, ClusterId, Term};
@@ -18,6 +17,9 @@ use regency_types::{AgentEpoch, AgentId, BootId, ClusterId, Term};
 use super::message::Reason;
 use super::{Action, Notice, Phase, ProposalFailure, ProposalFailureCause, Step};
 use crate::agent_conflict::{AddressConflict, ConflictingAgent};
+
+/// The major and minor number of the oldest release whose agents are admitted.
+const AGENT_RELEASE_MIN: (u32, u32) = (0, 5);
 
 /// An agent's request to attach.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,8 +44,6 @@ pub struct AttachRequest {
     pub command_seq: u64,
     /// The digest of its tasks and executors.
     pub digest: Option<Digest>,
-    /// Whether it can be sent its reservations and volumes.
-    pub stores_reservations: bool,
 }
 
 impl AttachRequest {
@@ -53,34 +53,32 @@ impl AttachRequest {
         self.cluster.filter(|own| *own != cluster)
     }
 
-    fn registration(&self, state: &State) -> Command {
+    fn registration(&self) -> Command {
         Command::RegisterAgent(RegisterAgent {
             epoch: self.epoch,
             boot: self.boot,
-            spec: self.storable_spec(state),
+            spec: self.spec.clone(),
         })
     }
 
-    fn reregistration(&self, state: &State, agent: &AgentId) -> ReregisterAgent {
+    fn reregistration(&self, agent: &AgentId) -> ReregisterAgent {
         ReregisterAgent {
             agent: agent.clone(),
             epoch: self.epoch,
             boot: self.boot,
-            spec: self.storable_spec(state),
+            spec: self.spec.clone(),
         }
     }
 
-    fn adoption(&self, state: &State, agent: &AgentId) -> Command {
-        Command::AdoptAgent(AdoptAgent(self.reregistration(state, agent)))
+    fn adoption(&self, agent: &AgentId) -> Command {
+        Command::AdoptAgent(AdoptAgent(self.reregistration(agent)))
     }
 
-    /// The part of the agent's description that `state` can store at its feature level.
-    fn storable_spec(&self, state: &State) -> AgentSpec {
-        let mut spec = self.spec.clone();
-        if state.feature_level() < FEATURE_LEVEL_ABILITIES {
-            spec.abilities = Vec::new();
-        }
-        spec
+    /// Whether its version names a release before [`AGENT_RELEASE_MIN`]. Agents of 0.2.0 call themselves 0.1.0.
+    fn is_outdated(&self) -> bool {
+        let mut numbers = self.spec.version.split('.').map(|it| it.parse().ok());
+        let release = numbers.next().flatten().zip(numbers.next().flatten());
+        release.is_some_and(|release| release < AGENT_RELEASE_MIN)
     }
 }
 
@@ -216,6 +214,15 @@ pub fn admit(state: &State, leader: LeaderContext, attach: &AttachRequest) -> Ad
         needs_barrier: false,
         answer: AdmissionDecision::Refuse(reason, message),
     };
+    // This comes first, because `Gone` would make the agent kill its tasks, and `BadInfo` would make it exit.
+    if attach.is_outdated() {
+        let (major, minor) = AGENT_RELEASE_MIN;
+        let message = format!(
+            "this agent is {}; install {major}.{minor}.0 or later and restart it; its tasks keep running",
+            attach.spec.version
+        );
+        return refuse(Reason::Retry, message);
+    }
     if attach.has_domain && !leader.has_domain {
         let message = "the agent has a --domain, and the masters have none";
         return refuse(Reason::Retry, message.to_owned());
@@ -265,16 +272,12 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
         needs_barrier: former.is_some(),
         answer,
     };
-    // Adoption needs this feature level. Below it, an agent of a former cluster registers or reregisters instead.
-    let is_adopted = former.is_some() && state.feature_level() >= FEATURE_LEVEL_ORPHANS;
     let propose = |command| admission(AdmissionDecision::Propose(command));
     let Some(agent) = find_known_agent(state, attach, former.is_some()) else {
         return match &attach.agent {
             // The agent registered after the snapshot from which this cluster was restored.
-            Some(id) if is_adopted => propose(attach.adoption(state, id)),
-            // Likewise, but without adoption it has to start over under a new id.
-            Some(_) if former.is_some() => propose(attach.registration(state)),
-            None => propose(attach.registration(state)),
+            Some(id) if former.is_some() => propose(attach.adoption(id)),
+            None => propose(attach.registration()),
             Some(id) => refuse_permanently(format!(
                 "agent {id} was removed; give it an empty --work-dir to come back, without its persistent volumes"
             )),
@@ -284,19 +287,16 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
         let message = format!("agent {} has other checkpoints than these", agent.id);
         return admission(AdmissionDecision::Refuse(Reason::WrongEpoch, message));
     }
-    if is_adopted && !agent.awaits_inventory {
+    if former.is_some() && !agent.awaits_inventory {
         // The agent has been in the other cluster since its last inventory here, so its record is outdated. Adoption
         // makes it send a new inventory, which is needless if one is still due.
-        return propose(attach.adoption(state, &agent.id));
+        return propose(attach.adoption(&agent.id));
     }
-    let spec = attach.storable_spec(state);
-    if agent.is_registered() && agent.boot == attach.boot && agent.spec == spec {
+    if agent.is_registered() && agent.boot == attach.boot && agent.spec == attach.spec {
         // Nothing about it is new, so that its attachment needs no log entry.
         return admission(AdmissionDecision::Known(agent.id.clone()));
     }
-    propose(Command::ReregisterAgent(
-        attach.reregistration(state, &agent.id),
-    ))
+    propose(Command::ReregisterAgent(attach.reregistration(&agent.id)))
 }
 
 /// Why an agent of the cluster `former` may not move here, and what to do about it.
@@ -306,15 +306,9 @@ fn reason_against_adoption(
     attach: &AttachRequest,
     former: ClusterId,
 ) -> Option<String> {
-    if state.ancestors().any(|ancestor| ancestor.cluster == former) {
+    let is_ancestor = state.ancestors().any(|ancestor| ancestor.cluster == former);
+    if is_ancestor || leader.adopts_agents_of == Some(former) {
         return None;
-    }
-    if leader.adopts_agents_of == Some(former) {
-        let level = state.feature_level();
-        return (level < FEATURE_LEVEL_ORPHANS).then(|| format!(
-            "--adopt-agents-of {former} needs feature level {FEATURE_LEVEL_ORPHANS}, this cluster has {level}; \
-             upgrade all masters and let the level rise"
-        ));
     }
     let relation = match state.agent_of_epoch(attach.epoch) {
         Some(_) => "a relative of it by a restore",
@@ -329,22 +323,15 @@ fn reason_against_adoption(
 }
 
 /// Returns the command that updates an attached agent's record, if its `abilities` are outdated. That list has the
-/// agent's features and its current faults, and is stored only from `FEATURE_LEVEL_ABILITIES` on.
+/// agent's features and its current faults.
 pub(super) fn update_abilities_if_changed(
     state: &State,
     agent: &AgentId,
     attach: &AttachRequest,
 ) -> Option<Command> {
-    let stores_abilities = state.feature_level() >= FEATURE_LEVEL_ABILITIES;
-    let record = state.agent(agent).filter(|_| stores_abilities)?;
-    (record.spec.abilities != attach.spec.abilities).then(|| {
-        Command::ReregisterAgent(ReregisterAgent {
-            agent: agent.clone(),
-            epoch: attach.epoch,
-            boot: attach.boot,
-            spec: attach.spec.clone(),
-        })
-    })
+    let record = state.agent(agent)?;
+    (record.spec.abilities != attach.spec.abilities)
+        .then(|| Command::ReregisterAgent(attach.reregistration(agent)))
 }
 
 /// The record of the attaching agent, if the state has one.

@@ -49,8 +49,7 @@ impl AttachedSession {
         if record.awaits_inventory {
             return;
         }
-        if self.stores_reservations && self.sent_reservations.as_ref() != Some(&record.checkpointed)
-        {
+        if self.sent_reservations.as_ref() != Some(&record.checkpointed) {
             self.sent_reservations = Some(record.checkpointed.clone());
             step.send(OutboundMessage::Reservations(record.checkpointed.clone()));
         }

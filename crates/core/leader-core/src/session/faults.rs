@@ -1,7 +1,7 @@
 //! Rescinding of the offers of an agent that reports that it cannot run new tasks.
 
 use regency_state::model::AgentSpec;
-use regency_state::{Command, FEATURE_LEVEL_ABILITIES, RescindOffers, State};
+use regency_state::{Command, RescindOffers, State};
 use regency_types::AgentId;
 
 /// Takes back the outstanding offers of an agent that reports a fault, also those that were planned before it did.
@@ -10,8 +10,7 @@ pub(super) fn rescind_offers_if_faulty(
     agent: &AgentId,
     reported: &AgentSpec,
 ) -> Option<Command> {
-    // Below that level the state keeps no faults, and the offers would be made again.
-    if state.feature_level() < FEATURE_LEVEL_ABILITIES || reported.is_fit() {
+    if reported.is_fit() {
         return None;
     }
     let offers: Vec<_> = state.agent(agent)?.offers.iter().copied().collect();

@@ -29,8 +29,8 @@ pub(super) fn prepare_inventory_entries(
         spec: None,
         ..executor.clone()
     });
-    // Reservations and volumes are called checkpointed resources, as in Mesos. If the agent does not store them, its
-    // ended tasks show which ones it had.
+    // Reservations and volumes are called checkpointed resources, as in Mesos. If the agent has no record of them,
+    // its ended tasks show which ones it had.
     let reserved_by_ended_tasks = inventory
         .tasks
         .iter()

@@ -191,8 +191,6 @@ struct AttachedSession {
     /// and no agent command is sent before that.
     sent_command_seq: Option<u64>,
     last_drain_notice: LastDrainNotice,
-    /// Whether the agent can be sent its reservations.
-    stores_reservations: bool,
     /// The reservations last sent, if any.
     sent_reservations: Option<Resources>,
     /// The uncommitted entries of the agent's message.

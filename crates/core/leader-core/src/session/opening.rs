@@ -65,7 +65,6 @@ pub(super) fn open(
         agent,
         sent_command_seq: decision.sent_command_seq,
         last_drain_notice: LastDrainNotice::NotSent,
-        stores_reservations: attach.stores_reservations,
         sent_reservations: None,
         pending_entries: None,
     };

@@ -3,8 +3,7 @@
 //! An *inventory* is a resync that also describes the launches, for a cluster that was restored from a backup.
 
 use regency_state::{
-    Command, FEATURE_LEVEL_ORPHANS, ReportedExecutor, ResyncAgent, ResyncExecutors, State,
-    TakeInventory,
+    Command, ReportedExecutor, ResyncAgent, ResyncExecutors, State, TakeInventory,
 };
 use regency_types::{AgentEpoch, AgentId};
 
@@ -37,12 +36,10 @@ impl ReceivedResync {
             tasks,
         } = self;
         let record = state.agent(&agent);
-        let level = state.feature_level();
-        // From `FEATURE_LEVEL_ORPHANS` on, an inventory begins with `PrepareInventory` entries, which record
-        // the frameworks, reservations and volumes that its tasks need.
+        // An inventory begins with `PrepareInventory` entries, which record the frameworks, reservations and volumes
+        // that its tasks need.
         let mut commands = Vec::new();
-        if level >= FEATURE_LEVEL_ORPHANS
-            && let ResyncedTasks::Inventory(inventory) = &tasks
+        if let ResyncedTasks::Inventory(inventory) = &tasks
             && let Some(record) = record
         {
             commands =
@@ -57,7 +54,7 @@ impl ReceivedResync {
                 executors,
                 continues_in_next_entry: false,
             };
-            let entries = reports::split_executors(command, bytes_max, level);
+            let entries = reports::split_executors(command, bytes_max);
             commands.extend(entries.into_iter().map(Command::ResyncExecutors));
         }
         match tasks {
@@ -80,7 +77,7 @@ impl ReceivedResync {
                     tasks: inventory.tasks,
                     continues_in_next_entry: false,
                 };
-                let entries = reports::split_inventory(command, bytes_max, level);
+                let entries = reports::split_inventory(command, bytes_max);
                 commands.extend(entries.into_iter().map(Command::TakeInventory));
             }
         }

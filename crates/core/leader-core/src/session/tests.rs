@@ -4,9 +4,9 @@ use bytes::Bytes;
 use regency_resources::{Milli, Resources};
 use regency_state::model::{AgentSpec, ExecutorKey};
 use regency_state::{
-    AgentDrained, BeginTerm, DrainAgent, FEATURE_LEVEL_ABILITIES, MarkAgentGone,
-    MarkAgentUnreachable, MasterInfo, Proposal, RaiseFeatureLevel, ReactivateAgent, Refusal,
-    ReportedExecutor, SuspectAgents, TaskReport,
+    AgentDrained, BeginTerm, DrainAgent, FEATURE_LEVEL, MarkAgentGone, MarkAgentUnreachable,
+    MasterInfo, Proposal, RaiseFeatureLevel, ReactivateAgent, Refusal, ReportedExecutor,
+    SuspectAgents, TaskReport,
 };
 use regency_types::{
     AgentEpoch, BootId, ClusterId, ClusterTime, DurationMs, ExecutorId, FrameworkId, Generation,
@@ -41,14 +41,13 @@ fn newcomer() -> AttachRequest {
             hostname: "a".to_owned(),
             address: "10.0.0.1:5051".to_owned(),
             total: Resources::from_scalar("cpus", Milli::from_units(4)),
-            version: "1".to_owned(),
+            version: "0.5.0".to_owned(),
             abilities: Vec::new(),
         },
         has_domain: false,
         report_seq: 0,
         command_seq: 0,
         digest: None,
-        stores_reservations: false,
     }
 }
 
@@ -85,7 +84,18 @@ fn cluster() -> State {
             master,
         }),
     );
+    raise_level(&mut state);
     state
+}
+
+fn raise_level(state: &mut State) {
+    let level = FEATURE_LEVEL;
+    if state.feature_level() < level {
+        ok(
+            state,
+            Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
+        );
+    }
 }
 
 /// Answers the session's requests as a healthy cluster would; returns all of the session's actions.
@@ -184,6 +194,7 @@ fn an_agent_is_registered_once_and_let_in_without_an_entry_from_then_on() {
         }),
         Action::Note(Notice::Attached(Attachment::Agreed)),
         Action::Send(OutboundMessage::DrainNotice(None)),
+        Action::Send(OutboundMessage::Reservations(_)),
     ] = &actions[..]
     else {
         panic!("{actions:?}");
@@ -203,11 +214,6 @@ fn an_agent_is_registered_once_and_let_in_without_an_entry_from_then_on() {
 #[test]
 fn a_fault_withholds_an_agent_until_it_is_gone() {
     let mut state = cluster();
-    let level = FEATURE_LEVEL_ABILITIES;
-    ok(
-        &mut state,
-        Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
-    );
     let (mut session, _) = attach(&mut state, newcomer());
     let agent = session.agent().expect("it is attached").clone();
     let full = ["disk-full".to_owned()];
@@ -225,11 +231,6 @@ fn a_fault_withholds_an_agent_until_it_is_gone() {
 #[test]
 fn a_stalled_outbox_is_a_fault_in_every_session_until_a_confirmation() {
     let (mut state, mut session, agent) = attached();
-    let level = FEATURE_LEVEL_ABILITIES;
-    ok(
-        &mut state,
-        Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
-    );
     let is_withheld_after = |session: &mut Session, state: &mut State, input| {
         for input in [input, Input::Contact] {
             let actions = session.handle(input, state);
@@ -255,11 +256,6 @@ fn a_stalled_outbox_is_a_fault_in_every_session_until_a_confirmation() {
 #[test]
 fn a_discovery_is_stored_once_and_withholds_nothing() {
     let mut state = cluster();
-    let level = FEATURE_LEVEL_ABILITIES;
-    ok(
-        &mut state,
-        Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
-    );
     let (mut session, _) = attach(&mut state, newcomer());
     let agent = session.agent().expect("it is attached").clone();
     for ports in [Some(&[21_000][..]), Some(&[][..]), None] {
@@ -279,30 +275,47 @@ fn a_discovery_is_stored_once_and_withholds_nothing() {
 }
 
 #[test]
-fn abilities_are_kept_as_soon_as_all_masters_know_them() {
+fn abilities_are_stored_with_the_registration() {
     let mut state = cluster();
     let mut able = newcomer();
     able.spec.abilities = vec!["docker".to_owned()];
     let (mut session, _) = attach(&mut state, able.clone());
     let agent = session.agent().expect("it is attached").clone();
-    let kept = |state: &State| {
-        let record = state.agent(&agent).expect("it is registered");
-        record.spec.abilities.clone()
-    };
-    assert_eq!(kept(&state), Vec::<String>::new());
-    assert_eq!(session.handle(Input::Contact, &state), []);
-    let level = FEATURE_LEVEL_ABILITIES;
-    ok(
-        &mut state,
-        Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
-    );
-    let actions = session.handle(Input::Contact, &state);
-    assert!(matches!(actions[..], [Action::Propose(_)]), "{actions:?}");
-    answer(&mut session, &mut state, actions);
-    assert_eq!(kept(&state), able.spec.abilities);
+    let record = state.agent(&agent).expect("it is registered");
+    assert_eq!(record.spec.abilities, able.spec.abilities);
     assert_eq!(session.handle(Input::Contact, &state), []);
     let (_, actions) = Session::begin(HOST, able, &state);
-    assert_eq!(actions, [Action::Join(agent.clone())]);
+    assert_eq!(actions, [Action::Join(agent)]);
+}
+
+#[test]
+fn an_outdated_agent_is_told_what_to_install_and_never_to_end_its_tasks() {
+    let (known, _, agent) = attached();
+    let mut gone = known.clone();
+    let command = MarkAgentGone {
+        agent: agent.clone(),
+    };
+    ok(&mut gone, Command::MarkAgentGone(command));
+    let of_version = |version: &str| {
+        let mut request = newcomer();
+        request.agent = Some(agent.clone());
+        request.spec.version = version.to_owned();
+        request
+    };
+    for version in ["0.1.0", "0.3.0", "0.4.0", "0.4.12"] {
+        let advice = format!(
+            "this agent is {version}; install 0.5.0 or later and restart it; its tasks keep running"
+        );
+        for state in [&known, &gone, &cluster()] {
+            let (session, actions) = Session::begin(HOST, of_version(version), state);
+            assert_eq!(actions.len(), 1, "{actions:?}");
+            assert_eq!(refusal(&session, &actions), (Reason::Retry, advice.clone()));
+        }
+    }
+    for version in ["0.5.0", "0.6.0-rc.1", "0.10.0", "1.0.0"] {
+        let (session, actions) = attach(&mut known.clone(), of_version(version));
+        assert_eq!(session.agent(), Some(&agent), "{version}: {actions:?}");
+    }
 }
 
 #[test]

@@ -21,7 +21,6 @@ use crate::document::{Group, Machine};
 use crate::name::GroupName;
 use crate::program::Operation;
 use crate::snapshot::GroupMember;
-use crate::volumes::may_have_unreported_volumes;
 
 /// The state of a group while its agents are considered for removal, one after another.
 struct ShrinkProgress {
@@ -141,7 +140,7 @@ impl<'a> GroupSizer<'a, '_> {
             Some("an operator has deactivated it")
         } else if !agent.checkpointed.is_empty() {
             Some("it has volumes or reservations")
-        } else if may_have_unreported_volumes(self.inputs.state, machine, agent) {
+        } else if machine.may_have_unreported_volumes {
             Some(
                 "it may have volumes that the restored backup lacks; check, then run 'regency agents gone'",
             )

@@ -122,32 +122,23 @@ fn a_restored_cluster_only_lists_until_it_is_released_and_keeps_what_was_booting
 }
 
 #[test]
-fn a_machine_whose_agent_reports_no_idle_volumes_stays_after_a_restore() {
-    for (version, n_left) in [("0.3.0", 1), ("0.4.0", 0)] {
+fn a_machine_that_an_earlier_release_marked_as_partly_known_stays() {
+    for (is_marked, n_left) in [(true, 1), (false, 0)] {
         let mut cloud = Cloud::new(json!({"min": 1}));
         cloud.pass(200);
-        let agent = cloud.pools.state().agents().next().unwrap().clone();
-        let mut spec = agent.spec.clone();
-        spec.version = version.to_owned();
-        let jobs = &mut cloud.pools.jobs;
-        jobs.commit(Command::ReregisterAgent(regency_state::ReregisterAgent {
-            agent: agent.id.clone(),
-            epoch: agent.epoch,
-            boot: agent.boot,
-            spec,
-        }));
-        jobs.restore(jobs.cluster.state.clone());
-        for command in restore::preparation(
-            &jobs.cluster.state,
-            RestoreKind::RestoreWithoutHold,
-            Vec::new(),
-            1 << 20,
-        ) {
-            jobs.commit(command);
-        }
-        jobs.cluster.now += regency_types::DurationMs::from_secs(5);
-        jobs.commit(restore::next_step(&jobs.cluster.state, jobs.cluster.now).unwrap());
+        let stored = cloud.pools.state().documents("scaling/machine/").next();
+        let stored = stored.unwrap().clone();
+        let mut document: Value = serde_json::from_slice(&stored.value).unwrap();
+        document["value"]["has_partial_inventory"] = is_marked.into();
+        let writes = vec![DocumentWrite {
+            key: stored.key.clone(),
+            expected_version: Some(stored.version),
+            value: Some(document.to_string().into()),
+            principal: None,
+        }];
+        let command = Command::WriteDocuments(WriteDocuments { writes });
+        cloud.pools.jobs.commit(command);
         cloud.set("g", json!({"min": 0}));
-        assert_eq!(cloud.pass(1000), n_left, "{version}");
+        assert_eq!(cloud.pass(1000), n_left, "{is_marked}");
     }
 }

@@ -2,8 +2,8 @@
 
 use regency_state::model::{Agent, AgentCommand, Task};
 use regency_state::{
-    AdoptAgent, ChangeCluster, ExecutorSpec, ExpireFramework, FEATURE_LEVEL_ORPHANS, InventoryTask,
-    LastStatus, RecoveredFramework, SubscribeFramework,
+    AdoptAgent, ChangeCluster, ExecutorSpec, ExpireFramework, InventoryTask, LastStatus,
+    RecoveredFramework, SubscribeFramework,
 };
 use regency_state_testkit::{Workload, inventory_task};
 use regency_testkit::Rng;
@@ -14,17 +14,7 @@ use super::*;
 use crate::session::message::Inventory;
 
 const RESTORED: ClusterId = ClusterId(u128::MAX);
-/// A volume of an old agent has shrunk since the backup, and a new one has its room.
-const SEED_WITH_STALE_VOLUME: u64 = 1_172_512_552;
 const TIMEOUT: DurationMs = DurationMs::from_secs(365 * 24 * 3600);
-
-fn raise_level(state: &mut State) {
-    let level = FEATURE_LEVEL_ORPHANS;
-    ok(
-        state,
-        Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
-    );
-}
 
 /// A restored state from the middle of a random history, and the state at its end, which the agents have.
 fn restored_and_lost(seed: u64) -> (State, State) {
@@ -38,6 +28,7 @@ fn restored_and_lost(seed: u64) -> (State, State) {
         }
         state.clone()
     });
+    raise_level(&mut restored);
     let from = restored.cluster().expect("a term began");
     ok(
         &mut restored,
@@ -47,7 +38,6 @@ fn restored_and_lost(seed: u64) -> (State, State) {
             index: 1,
         }),
     );
-    raise_level(&mut restored);
     (restored, lost)
 }
 
@@ -61,9 +51,8 @@ fn with_newer_status(task: &Task) -> InventoryTask {
     }
 }
 
-/// Attaches an agent of `lost` and commits its inventory. An old one reports no reservations and no descriptions of
-/// frameworks. Returns whether it was admitted.
-fn adopt(restored: &mut State, lost: &State, agent: &Agent, is_old: bool) -> bool {
+/// Attaches an agent of `lost` and commits its inventory. Returns whether it was admitted.
+fn adopt(restored: &mut State, lost: &State, agent: &Agent, describes_frameworks: bool) -> bool {
     let host = LeaderContext {
         cluster: RESTORED,
         adopts_agents_of: lost.cluster(),
@@ -75,7 +64,6 @@ fn adopt(restored: &mut State, lost: &State, agent: &Agent, is_old: bool) -> boo
         agent: Some(agent.id.clone()),
         epoch: agent.epoch,
         spec: agent.spec.clone(),
-        stores_reservations: !is_old,
         ..newcomer()
     };
     let (mut session, actions) = Session::begin(host, request, restored);
@@ -105,7 +93,11 @@ fn adopt(restored: &mut State, lost: &State, agent: &Agent, is_old: bool) -> boo
     });
     let frameworks = lost.frameworks().map(|framework| {
         let mut spec = framework.spec.clone();
-        spec.info = Bytes::from(if is_old { "" } else { "description" });
+        spec.info = Bytes::from(if describes_frameworks {
+            "description"
+        } else {
+            ""
+        });
         RecoveredFramework {
             id: framework.id.clone(),
             spec,
@@ -125,24 +117,14 @@ fn adopt(restored: &mut State, lost: &State, agent: &Agent, is_old: bool) -> boo
         tasks: ResyncedTasks::Inventory(Inventory {
             tasks: tasks.map(|task| with_newer_status(task)).collect(),
             frameworks: frameworks.collect(),
-            checkpointed: (!is_old).then(|| agent.checkpointed.clone()),
+            checkpointed: Some(agent.checkpointed.clone()),
         }),
     };
     let actions = session.handle(Input::Message(message), restored);
     let actions = answer(&mut session, restored, actions);
-    assert_eq!(actions.iter().any(stores), !is_old);
+    assert!(actions.iter().any(stores));
     restored.check_invariants().expect("they hold");
     true
-}
-
-/// Whether the disk that `task` needs is taken by volumes of the backup which the real agent no longer has.
-fn is_crowded_out_by_stale_volumes(task: &Task, adopted: &Agent, real: &Agent) -> bool {
-    let volumes = adopted.checkpointed.persistent_volumes();
-    let unused = adopted
-        .total
-        .saturating_sub(&volumes)
-        .saturating_sub(&adopted.allocated);
-    !real.checkpointed.contains(&volumes) && unused.scalar("disk") < task.resources.scalar("disk")
 }
 
 #[test]
@@ -150,20 +132,16 @@ fn a_restore_loses_no_task_executor_or_volume() {
     let first = setting::<u64>("REGENCY_SEED", 0);
     let mut n_new_tasks = 0;
     let mut n_changed_volumes = 0;
-    let seeds = first..first + setting::<u64>("REGENCY_REPLAY_HISTORIES", 400);
-    for seed in seeds.chain([SEED_WITH_STALE_VOLUME]) {
+    for seed in first..first + setting::<u64>("REGENCY_REPLAY_HISTORIES", 400) {
         let (backup, lost) = restored_and_lost(seed);
         let mut restored = backup.clone();
-        let is_old = seed % 4 == 0;
+        let describes_frameworks = seed % 4 != 0;
         for agent in lost.agents() {
-            if !adopt(&mut restored, &lost, agent, is_old) {
+            if !adopt(&mut restored, &lost, agent, describes_frameworks) {
                 continue;
             }
             let adopted = restored.agent(&agent.id).expect("adopted");
-            assert!(
-                is_old || adopted.checkpointed == agent.checkpointed,
-                "seed {seed}"
-            );
+            assert_eq!(adopted.checkpointed, agent.checkpointed, "seed {seed}");
             assert!(
                 adopted.executors.keys().eq(agent.executors.keys()),
                 "seed {seed}"
@@ -180,14 +158,6 @@ fn a_restore_loses_no_task_executor_or_volume() {
                 .tasks()
                 .filter(|task| task.agent == agent.id && !task.is_terminal())
             {
-                // An old agent cannot say which volumes have shrunk or gone, so they keep their room
-                // (docs/operating/adoption.md).
-                let has_no_room = is_old && is_crowded_out_by_stale_volumes(task, adopted, agent);
-                if has_no_room && restored.task(&task.key).is_none() {
-                    let kills = |it: &AgentCommand| matches!(it, AgentCommand::Kill { task: key, .. } if *key == task.key);
-                    assert!(adopted.outbox.values().any(kills), "seed {seed}");
-                    continue;
-                }
                 let found = restored.task(&task.key).filter(|it| !it.is_terminal());
                 let found = found.map(|it| (it.generation, &it.status[..]));
                 assert_eq!(
@@ -211,10 +181,15 @@ fn a_restore_loses_no_task_executor_or_volume() {
 
 #[test]
 fn a_framework_that_the_backup_lacks_has_time_to_subscribe() {
-    for is_old in [false, true] {
+    for describes_frameworks in [true, false] {
         let found = (0..1000).find_map(|seed| {
             let (mut restored, lost) = restored_and_lost(seed);
-            adopt(&mut restored, &lost, lost.agents().next()?, is_old);
+            adopt(
+                &mut restored,
+                &lost,
+                lost.agents().next()?,
+                describes_frameworks,
+            );
             let framework = restored
                 .frameworks()
                 .find(|it| it.is_recovered() && !it.tasks.is_empty())?
@@ -248,7 +223,7 @@ fn a_framework_that_the_backup_lacks_has_time_to_subscribe() {
         call.spec.principal = Some("another".to_owned());
         assert_eq!(
             apply(&mut state, Command::SubscribeFramework(call)).is_ok(),
-            is_old
+            !describes_frameworks
         );
     }
 }
@@ -273,10 +248,6 @@ fn an_agent_returns_from_a_relative_only_by_order() {
         adopts_agents_of: Some(RESTORED),
         ..HOST
     };
-    let (session, actions) = Session::begin(host, returns.clone(), &state);
-    assert!(refusal(&session, &actions).1.contains("feature level"));
-
-    raise_level(&mut state);
     let (mut session, actions) = Session::begin(host, returns, &state);
     let actions = answer(&mut session, &mut state, actions);
     let [
