@@ -24,10 +24,6 @@ const MEM_RESERVE_MB: u64 = 1024;
 const DISK_RESERVE_MB: u64 = 5 * 1024;
 /// The default range of offered ports (Mesos).
 const PORTS: &str = "[31000-32000]";
-/// Defaults for when detection fails, in cores and megabytes (Mesos).
-const CPUS_FALLBACK: u64 = 1;
-const MEM_FALLBACK_MB: u64 = 1024;
-const DISK_FALLBACK_MB: u64 = 10 * 1024;
 /// Resources that every agent has, given or detected.
 const DETECTED_RESOURCE_NAMES: [&str; 4] = ["cpus", "mem", "disk", "ports"];
 
@@ -80,6 +76,9 @@ pub(crate) enum DescriptionError {
         /// The I/O error.
         source: io::Error,
     },
+    /// The machine does not tell the amount of this resource.
+    #[error("cannot detect '{0}' of this machine; give cpus, mem, disk and ports in --resources")]
+    Undetected(&'static str),
     /// `--ip` is a wildcard address, and no address to advertise is given.
     #[error("--ip {0} is no address others can use; name one with --advertise-ip")]
     NoAddress(IpAddr),
@@ -217,7 +216,7 @@ fn stored_or_detected_resources(
         }
         tracing::warn!(file = %stored.display(), "remembered resources are damaged; detecting them again");
     }
-    let text = detect_resources(work_dir);
+    let text = detect_resources(work_dir)?;
     files::write_durably(stored, text.as_bytes()).map_err(io_error)?;
     Ok(text)
 }
@@ -232,18 +231,21 @@ pub(crate) fn memory_bytes() -> u64 {
 }
 
 /// Detects the host's resources within the limits of the agent's own cgroups, in the format of `--resources`.
-fn detect_resources(work_dir: &Path) -> String {
-    let cpus = std::thread::available_parallelism().map_or(CPUS_FALLBACK, |n| n.get() as u64);
+fn detect_resources(work_dir: &Path) -> Result<String, DescriptionError> {
+    let detected = |name, amount: Option<u64>| {
+        amount
+            .filter(|it| *it > 0)
+            .ok_or(DescriptionError::Undetected(name))
+    };
+    let cpus = std::thread::available_parallelism().ok();
+    let cpus = detected("cpus", cpus.map(|n| n.get() as u64))?;
     let memory_bytes = memory_bytes().min(cgroup::own_memory_limit().unwrap_or(u64::MAX));
-    let mem = match memory_bytes / BYTES_PER_MB {
-        0 => MEM_FALLBACK_MB,
-        total => offered(total, MEM_RESERVE_MB),
-    };
-    let disk = match disk_mb(work_dir) {
-        Some(total) if total > 0 => offered(total, DISK_RESERVE_MB),
-        _ => DISK_FALLBACK_MB,
-    };
-    format!("cpus:{cpus};mem:{mem};disk:{disk};ports:{PORTS}")
+    let mem = offered(
+        detected("mem", Some(memory_bytes / BYTES_PER_MB))?,
+        MEM_RESERVE_MB,
+    );
+    let disk = offered(detected("disk", disk_mb(work_dir))?, DISK_RESERVE_MB);
+    Ok(format!("cpus:{cpus};mem:{mem};disk:{disk};ports:{PORTS}"))
 }
 
 /// The amount to offer: all but `reserve`, or half on a small host.
@@ -401,6 +403,15 @@ mod tests {
         assert!(text.contains("disk(ops):"), "{text}");
         let domain = own.info.domain.expect("a domain");
         assert_eq!(regency_wire::flags::region(&domain), Some("eu"));
+    }
+
+    #[test]
+    fn a_disk_without_a_size_is_not_invented() {
+        let error = detect_resources(Path::new("/proc")).expect_err("it has no blocks");
+        assert!(
+            matches!(error, DescriptionError::Undetected("disk")),
+            "{error}"
+        );
     }
 
     #[test]

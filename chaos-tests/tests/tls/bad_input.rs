@@ -100,7 +100,7 @@ async fn masters_and_agents_do_not_start_with_unusable_files() {
             "half master-1 ca",
             "half.pem: a PEM block is incomplete",
         ),
-        (MASTER, "der master-1 ca", "der.pem: not PEM text"),
+        (MASTER, "der master-1 ca", "der.pem: no certificate in PEM"),
         (
             MASTER,
             "master-1 master-1 empty",

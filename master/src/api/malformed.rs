@@ -9,7 +9,7 @@ use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt as _;
 use regency_testkit::Rng;
-use regency_testkit::malformed::{MalformedRequest, ValidRequest, calls};
+use regency_testkit::malformed::{MalformedRequest, Request, ValidRequest, calls};
 use regency_testkit::prerequisites::setting;
 
 use super::testing::{BODY_BYTES_MAX, TestMaster};
@@ -134,4 +134,29 @@ async fn a_change_is_noticed() {
     let (status, _) = master.send(&suppress.unmodified()).await;
     assert_eq!(status, 202);
     assert!(master.is_unchanged().is_err());
+}
+
+#[tokio::test]
+async fn a_body_is_read_however_its_file_was_saved() {
+    let master = TestMaster::start().await;
+    let text = "\u{feff}[{\"role\": \"eng\", \"weight\": 2}]\r\n";
+    let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let cut_utf16 = &utf16[..utf16.len() - 1];
+    for (body, status, reason) in [
+        (text.as_bytes(), 200, ""),
+        (&utf16[..], 200, ""),
+        (cut_utf16, 400, "save the file as UTF-8"),
+    ] {
+        let request = Request {
+            method: "PUT".into(),
+            path: "/weights".into(),
+            headers: vec![("content-type".into(), "application/json".into())],
+            body: body.to_vec(),
+        };
+        let answer = master.send(&request).await;
+        assert!(
+            answer.0 == status && answer.1.contains(reason),
+            "{answer:?}"
+        );
+    }
 }

@@ -19,6 +19,7 @@ pub(crate) mod explain;
 mod resource;
 pub(crate) mod role;
 pub(crate) mod task;
+pub(crate) mod url;
 pub(crate) mod usage;
 
 pub mod legacy;

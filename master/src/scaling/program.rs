@@ -163,7 +163,7 @@ fn checked_stdout(operation: &Operation, output: Output) -> anyhow::Result<Strin
         !may_be_cut_list,
         "it printed {OUTPUT_BYTES_MAX} bytes or more"
     );
-    Ok(String::from_utf8_lossy(&stdout).into_owned())
+    Ok(regency_runtime::text::decode_lossy(&stdout))
 }
 
 /// Reads a pipe to its end, and keeps the last `bytes_max` of it.

@@ -1,9 +1,10 @@
 //! The client of Prometheus' instant queries.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
+use regency_runtime::text;
 use regency_services::autoscaler::{QueryError, QueryLoad, query_result};
 use regency_tls::foreign::{self, ServerRefusal};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
@@ -14,8 +15,6 @@ use crate::flags::ScalingFlags;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// About a thousand times the size of the expected result, which is one series.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
-/// Some editors write this at the start of a text file.
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[derive(Debug)]
 pub(super) struct Prometheus {
@@ -47,7 +46,7 @@ impl Prometheus {
         let headers_file = flags.prometheus_headers_file.clone();
         if let Some(path) = &headers_file {
             let flag = || format!("--prometheus-headers-file {}", path.display());
-            let text = std::fs::read_to_string(path).with_context(flag)?;
+            let text = text::read_file(path).with_context(flag)?;
             let headers = parse_headers(&text).with_context(flag)?;
             ensure!(
                 authorization_file.is_none() || !headers.contains_key(AUTHORIZATION),
@@ -81,17 +80,14 @@ impl Prometheus {
     async fn fetch(&self, query: &str) -> anyhow::Result<(StatusCode, Vec<u8>)> {
         let mut request = self.client.get(self.url.clone()).query(&[("query", query)]);
         if let Some(path) = &self.authorization_file {
-            let value = tokio::fs::read_to_string(path)
+            let value = read_text(path)
                 .await
                 .context("cannot read --prometheus-authorization-file")?;
-            request = request.header(
-                AUTHORIZATION,
-                value.trim_start_matches(BYTE_ORDER_MARK).trim(),
-            );
+            request = request.header(AUTHORIZATION, value.trim());
         }
         if let Some(path) = &self.headers_file {
             let flag = "--prometheus-headers-file";
-            let text = tokio::fs::read_to_string(path).await.context(flag)?;
+            let text = read_text(path).await.context(flag)?;
             request = request.headers(parse_headers(&text).context(flag)?);
         }
         let no_response = |error: reqwest::Error| {
@@ -116,12 +112,13 @@ impl Prometheus {
     }
 }
 
+async fn read_text(path: &Path) -> std::io::Result<String> {
+    text::decode_text(&tokio::fs::read(path).await?)
+}
+
 /// Errors name the line and not its text, because that may be a secret and the owners of apps see them.
 fn parse_headers(text: &str) -> anyhow::Result<HeaderMap> {
-    let lines = text
-        .trim_start_matches(BYTE_ORDER_MARK)
-        .lines()
-        .map(str::trim);
+    let lines = text.lines().map(str::trim);
     (1..)
         .zip(lines)
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
@@ -143,8 +140,8 @@ mod tests {
 
     #[test]
     fn headers_are_read_as_editors_save_them_and_errors_hide_their_values() {
-        let headers = parse_headers("\u{feff}# Mimir\r\nX-Scope-OrgID: a:b \r\n\r\nX-Key:c")
-            .expect("headers");
+        let headers =
+            parse_headers("# Mimir\r\nX-Scope-OrgID: a:b \r\n\r\nX-Key:c").expect("headers");
         assert_eq!(headers.len(), 2);
         assert_eq!(headers["x-scope-orgid"], "a:b");
         assert_eq!(headers["x-key"], "c");

@@ -2,8 +2,9 @@
 
 use maud::{Markup, html};
 
-use super::page::{Page, percent_encoded};
+use super::page::Page;
 use super::table_query::TableQuery;
+use crate::query::url::percent_encoded;
 
 fn filtered_path(page: &Page, application: &str) -> String {
     format!(

@@ -14,11 +14,12 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::WebState;
-use super::page::{Page, percent_encoded};
+use super::page::Page;
 use super::page_context::PageContext;
 use super::services::AppRow;
 use super::table::ROWS_MAX;
 use super::visitor::{ApiFailure, Visitor};
+use crate::query::url::percent_encoded;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 

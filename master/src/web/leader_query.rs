@@ -14,12 +14,13 @@ use regency_types::{FrameworkId, TaskKey, TaskState};
 use serde_json::Value;
 
 use super::fragments::{clip_text, definition_list, json_items};
-use super::page::{Page, percent_encoded};
+use super::page::Page;
 use super::page_context::PageContext;
 use super::services::AppRow;
 use super::tasks::TaskRow;
 use super::visitor::{ApiFailure, Visitor};
 use super::{WebState, agent_groups, autoscale, clusters, overview};
+use crate::query::url::percent_encoded;
 
 /// The rest of the page does not wait longer for a leader that is frozen.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);

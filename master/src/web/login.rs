@@ -20,13 +20,13 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::page::percent_encoded;
 use super::visitor::{self, ApiFailure, ApiRequest, Visitor};
 use super::{WebState, login_pages};
 use crate::access::cookies;
 use crate::api::is_browser;
 use crate::context::MasterContext;
 use crate::flags::UiMode;
+use crate::query::url::percent_encoded;
 
 pub(super) const PATH: &str = "/ui/login";
 pub(super) const START: &str = "/ui/login/start";

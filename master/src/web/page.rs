@@ -9,6 +9,7 @@ use super::{
     agent_groups, agents, clusters, frameworks, jobs, maintenance, masters, offers, overview, pool,
     pools, roles, runs, service, services, task, tasks, volumes,
 };
+use crate::query::url::percent_encoded;
 
 /// A page of the web UI.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -206,17 +207,6 @@ impl Page {
             Self::Maintenance => maintenance::page(context, table_query),
         })
     }
-}
-
-/// Encodes a path segment or the value of a query parameter.
-pub(super) fn percent_encoded(text: &str) -> String {
-    use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-    const PART: &AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'-')
-        .remove(b'_')
-        .remove(b'.')
-        .remove(b'~');
-    utf8_percent_encode(text, PART).to_string()
 }
 
 #[cfg(test)]

@@ -10,10 +10,10 @@ use regency_api::routes;
 use regency_state::model::Task;
 use serde::Deserialize;
 
-use super::page::percent_encoded;
 use super::visitor::{ApiFailure, Visitor};
 use crate::context::MasterContext;
 use crate::query::task::task_info_without_secrets;
+use crate::query::url::percent_encoded;
 
 /// Maximum size of the part of a file that is shown at a time.
 const EXCERPT_BYTES: u64 = 50 * 1024;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::Query;
 use axum::http::Uri;
 
-use super::page::percent_encoded;
+use crate::query::url::percent_encoded;
 
 /// The search, sort order and page of a table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

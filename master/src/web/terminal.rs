@@ -24,13 +24,14 @@ use tokio::time::{Instant, timeout_at};
 use super::assets::TERMINAL;
 use super::fragments::heading;
 use super::handlers::READ_ONLY_MESSAGE;
-use super::page::{Page, percent_encoded};
+use super::page::Page;
 use super::page_context::PageContext;
 use super::tasks::TaskRow;
 use super::terminal_screen::TerminalScreen;
 use super::visitor::{ApiRequest, Visitor};
 use super::{WebState, layout};
 use crate::flags::UiMode;
+use crate::query::url::percent_encoded;
 
 pub(super) const ROUTE: &str = "/ui/actions/exec/{framework}/{task}";
 /// Starts bash, without a history file or `.bashrc`, if the task has it; otherwise sh.

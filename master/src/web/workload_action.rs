@@ -13,10 +13,11 @@ use serde_json::{Value, json};
 
 use super::editor::{self, DefinitionError, change_list};
 use super::fragments::clip_name;
-use super::page::{Page, percent_encoded};
+use super::page::Page;
 use super::page_context::PageContext;
 use super::services::AppRow;
 use super::visitor::ApiRequest;
+use crate::query::url::percent_encoded;
 
 /// Followed by `VERB/ID`. The verb comes first, because an app's id has slashes and may end in any word.
 const PREFIX: &str = "/ui/actions/";

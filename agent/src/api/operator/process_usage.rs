@@ -6,28 +6,14 @@ use regency_agent_core::ProcessRef;
 use regency_resources::Resources;
 use regency_wire::v1::ResourceStatistics;
 
-use crate::os::process::{all_pids, read_process_file};
+use crate::os::process::{Stat, all_pids, stat};
 
 const BYTES_PER_MB: i64 = 1024 * 1024;
-
-/// The usage of one process; times in clock ticks.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Process {
-    pid: i32,
-    parent: i32,
-    /// The start time, which distinguishes processes that had the same pid.
-    start: u64,
-    /// CPU time of the process and of the children that it reaped.
-    user: u64,
-    system: u64,
-    threads: u32,
-    rss_pages: u64,
-}
 
 /// A snapshot of all processes of the host.
 #[derive(Debug, Default)]
 pub(super) struct ProcessTree {
-    by_pid: BTreeMap<i32, Process>,
+    by_pid: BTreeMap<i32, Stat>,
     children: BTreeMap<i32, Vec<i32>>,
 }
 
@@ -59,21 +45,16 @@ impl ProcessTree {
     pub(super) fn read() -> std::io::Result<Self> {
         let mut processes = Vec::new();
         for pid in all_pids()? {
-            // The name of a process need not be UTF-8.
-            let stat = read_process_file(pid, "stat")?;
-            processes.extend(stat.and_then(|it| parse(pid, &String::from_utf8_lossy(&it))));
+            processes.extend(stat(pid)?.map(|process| (pid, process)));
         }
         Ok(Self::new(processes))
     }
 
-    fn new(processes: impl IntoIterator<Item = Process>) -> Self {
+    fn new(processes: impl IntoIterator<Item = (i32, Stat)>) -> Self {
         let mut tree = Self::default();
-        for process in processes {
-            tree.children
-                .entry(process.parent)
-                .or_default()
-                .push(process.pid);
-            tree.by_pid.insert(process.pid, process);
+        for (pid, process) in processes {
+            tree.children.entry(process.parent).or_default().push(pid);
+            tree.by_pid.insert(pid, process);
         }
         tree
     }
@@ -82,7 +63,7 @@ impl ProcessTree {
     /// no longer count; the shim (the process that supervises a task) reaps all of its descendants.
     pub(super) fn usage(&self, root: ProcessRef) -> Option<Usage> {
         let root_pid = i32::try_from(root.pid).ok()?;
-        let is_pid_reused = self.by_pid.get(&root_pid)?.start != root.start_ticks;
+        let is_pid_reused = self.by_pid.get(&root_pid)?.start_ticks != root.start_ticks;
         if is_pid_reused {
             return None;
         }
@@ -97,8 +78,8 @@ impl ProcessTree {
             if let Some(process) = self.by_pid.get(&pid) {
                 usage.processes += 1;
                 usage.threads += process.threads;
-                user_ticks += process.user;
-                system_ticks += process.system;
+                user_ticks += process.user_ticks;
+                system_ticks += process.system_ticks;
                 rss_pages += process.rss_pages;
             }
             pending.extend(self.children.get(&pid).into_iter().flatten());
@@ -108,32 +89,6 @@ impl ProcessTree {
         usage.rss_bytes = rss_pages * page_bytes;
         Some(usage)
     }
-}
-
-fn parse(pid: i32, stat: &str) -> Option<Process> {
-    // The name may contain any character, so fields are counted from its last parenthesis: index 0 is field 3 of
-    // proc_pid_stat(5).
-    const PPID: usize = 1;
-    const UTIME: usize = 11;
-    const STIME: usize = 12;
-    const CUTIME: usize = 13;
-    const CSTIME: usize = 14;
-    const NUM_THREADS: usize = 17;
-    const STARTTIME: usize = 19;
-    const RSS: usize = 21;
-
-    let (_, fields) = stat.rsplit_once(')')?;
-    let fields: Vec<&str> = fields.split_ascii_whitespace().collect();
-    let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
-    Some(Process {
-        pid,
-        parent: fields.get(PPID)?.parse().ok()?,
-        user: number(UTIME)? + number(CUTIME)?,
-        system: number(STIME)? + number(CSTIME)?,
-        threads: u32::try_from(number(NUM_THREADS)?).ok()?,
-        start: number(STARTTIME)?,
-        rss_pages: number(RSS)?,
-    })
 }
 
 /// The statistics of a container that was given `limits`, under Mesos' names. `usage` is `None` when
@@ -171,16 +126,17 @@ mod tests {
 
     use super::*;
 
-    fn process(pid: i32, parent: i32, user: u64) -> Process {
-        Process {
-            pid,
+    fn process(pid: i32, parent: i32, user_ticks: u64) -> (i32, Stat) {
+        let stat = Stat {
+            is_zombie: false,
             parent,
-            start: 7,
-            user,
-            system: 1,
+            start_ticks: 7,
+            user_ticks,
+            system_ticks: 1,
             threads: 2,
             rss_pages: 3,
-        }
+        };
+        (pid, stat)
     }
 
     fn root(pid: u32, start_ticks: u64) -> ProcessRef {
@@ -189,22 +145,6 @@ mod tests {
             start_ticks,
             boot: BootId(1),
         }
-    }
-
-    #[test]
-    fn a_line_with_any_name_is_read() {
-        let stat = "12 (a) b) S 77 12 12 0 -1 4 1 0 0 0 10 20 1 2 20 0 3 0 4711 99 5 1";
-        let expect = Process {
-            pid: 12,
-            parent: 77,
-            start: 4711,
-            user: 11,
-            system: 22,
-            threads: 3,
-            rss_pages: 5,
-        };
-        assert_eq!(parse(12, stat), Some(expect));
-        assert_eq!(parse(12, "12 (a) S 1"), None);
     }
 
     #[test]

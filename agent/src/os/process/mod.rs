@@ -13,7 +13,7 @@ mod user;
 
 pub(crate) use fork::{fork_detached, is_single_threaded, spawn_with_setup};
 pub(crate) use pidfd::{PidFd, check_kernel, register};
-pub(crate) use procfs::{all_pids, boot_id, read_process_file, start_ticks, stat};
+pub(crate) use procfs::{Stat, all_pids, boot_id, read_process_file, start_ticks, stat};
 pub(crate) use title::{ProcessTitle, has_same_layout};
 pub(crate) use user::{Identity, run_as, user_name};
 

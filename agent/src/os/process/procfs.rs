@@ -1,4 +1,4 @@
-//! Process data from `/proc`: parent, start time, the list of pids, and the boot id.
+//! Process data from `/proc`: parent, start time, usage, the list of pids, and the boot id.
 
 use std::io;
 
@@ -15,6 +15,12 @@ pub(crate) struct Stat {
     pub(crate) parent: i32,
     /// The start time, in clock ticks since boot. Together with the pid it identifies a process within one boot.
     pub(crate) start_ticks: u64,
+    /// The CPU time in user mode of the process and of the children that it reaped.
+    pub(crate) user_ticks: u64,
+    /// The same in kernel mode.
+    pub(crate) system_ticks: u64,
+    pub(crate) threads: u32,
+    pub(crate) rss_pages: u64,
 }
 
 /// Reads a file of a process; `None` if the process is gone, or closed to this one.
@@ -46,17 +52,29 @@ pub(crate) fn start_ticks(pid: u32) -> io::Result<Option<u64>> {
 }
 
 fn parse(text: &str) -> Option<Stat> {
-    // The name may hold anything, so the fields are counted from its last parenthesis: state is
-    // the first of them, the parent the second, the start time the twentieth.
+    // The name may hold anything, so the fields are counted from its last parenthesis: index 0 is field 3 of
+    // proc_pid_stat(5).
+    const STATE: usize = 0;
+    const PPID: usize = 1;
+    const UTIME: usize = 11;
+    const STIME: usize = 12;
+    const CUTIME: usize = 13;
+    const CSTIME: usize = 14;
+    const NUM_THREADS: usize = 17;
+    const STARTTIME: usize = 19;
+    const RSS: usize = 21;
+
     let (_, fields) = text.rsplit_once(')')?;
-    let mut fields = fields.split_ascii_whitespace();
-    let state = fields.next()?;
-    let parent = fields.next()?.parse().ok()?;
-    let start_ticks = fields.nth(17)?.parse().ok()?;
+    let fields: Vec<&str> = fields.split_ascii_whitespace().collect();
+    let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
     Some(Stat {
-        is_zombie: matches!(state, "Z" | "X"),
-        parent,
-        start_ticks,
+        is_zombie: matches!(*fields.get(STATE)?, "Z" | "X"),
+        parent: fields.get(PPID)?.parse().ok()?,
+        start_ticks: number(STARTTIME)?,
+        user_ticks: number(UTIME)? + number(CUTIME)?,
+        system_ticks: number(STIME)? + number(CSTIME)?,
+        threads: fields.get(NUM_THREADS)?.parse().ok()?,
+        rss_pages: number(RSS)?,
     })
 }
 
@@ -85,11 +103,15 @@ mod tests {
 
     #[test]
     fn a_name_with_parentheses_and_spaces_is_parsed() {
-        let text = "12 (a) Z 9 (b) S 77 12 12 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 4711 1 1";
+        let text = "12 (a) Z 9 (b) S 77 12 12 0 -1 4194560 1 0 0 0 10 20 1 2 20 0 3 0 4711 99 5";
         let expect = Stat {
             is_zombie: false,
             parent: 77,
             start_ticks: 4711,
+            user_ticks: 11,
+            system_ticks: 22,
+            threads: 3,
+            rss_pages: 5,
         };
         assert_eq!(parse(text), Some(expect));
         assert_eq!(parse("12 (a"), None);

@@ -1,7 +1,8 @@
 //! Parser of JSON and YAML definitions, into a tree that keeps line numbers and the original spelling of scalars.
 
+use std::path::Path;
+
 use anyhow::Context as _;
-use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use crate::foreign_formats::refuse_hcl;
@@ -29,34 +30,44 @@ pub struct Member {
     pub value: Node,
 }
 
-/// Parses JSON or YAML into one node for each document.
+/// As [`parse`], but a file whose name ends in `.json` must be JSON: YAML would give some mistakes a meaning.
+///
+/// # Errors
+/// A message with the position of the mistake.
+pub fn parse_file(path: &Path, text: &str) -> anyhow::Result<Vec<Node>> {
+    if path.extension().is_some_and(|it| it == "json") {
+        let value = serde_json::from_str(text).context("invalid JSON")?;
+        return Ok(json_with_lines(text, value));
+    }
+    parse(text)
+}
+
+/// Parses a text into one node for each document. An object or list in valid JSON is read as JSON, all else as YAML.
 ///
 /// # Errors
 /// A message with the position of the mistake.
 pub fn parse(text: &str) -> anyhow::Result<Vec<Node>> {
-    // Files that were joined may each have begun with a byte-order mark.
-    let text = &text.replace("\n\u{feff}", "\n");
     refuse_hcl(text)?;
-    if !is_meant_as_json(text) {
-        return read_yaml(text).map_err(|error| {
-            // The parser's advice on duplicate keys is for programmers, not for the author of the file.
-            let message = error
-                .to_string()
-                .replace(", set DuplicateKeyPolicy in Options if acceptable", "");
-            let remedy = remedy(text).map(|it| format!("\n{it}")).unwrap_or_default();
-            anyhow::anyhow!("invalid YAML: {message}{remedy}")
-        });
+    if let Ok(value @ (Value::Object(_) | Value::Array(_))) = serde_json::from_str(text) {
+        return Ok(json_with_lines(text, value));
     }
-    let value: Value = serde_json::from_str(text).context("invalid JSON")?;
-    // Only the YAML parser reports line numbers. It reads nearly all JSON, so its tree is used
-    // whenever it has the same values.
-    if let Ok(documents) = read_yaml(text)
-        && documents.len() == 1
-        && documents[0].equals_json(&value)
-    {
-        return Ok(documents);
+    read_yaml(text).map_err(|error| {
+        // The parser's advice on duplicate keys is for programmers, not for the author of the file.
+        let message = error
+            .to_string()
+            .replace(", set DuplicateKeyPolicy in Options if acceptable", "");
+        let remedy = remedy(text).map(|it| format!("\n{it}")).unwrap_or_default();
+        anyhow::anyhow!("invalid YAML: {message}{remedy}")
+    })
+}
+
+/// Only the YAML parser reports lines and spellings. It reads nearly all JSON, so its tree is used whenever it has the
+/// same values.
+fn json_with_lines(text: &str, value: Value) -> Vec<Node> {
+    match read_yaml(text) {
+        Ok(documents) if documents.len() == 1 && documents[0].equals_json(&value) => documents,
+        _ => vec![Node::from_json(value)],
     }
-    Ok(vec![Node::from_json(value)])
 }
 
 /// Advice for the common mistakes that the parser describes in the terms of its grammar.
@@ -82,35 +93,6 @@ fn remedy(text: &str) -> Option<String> {
 fn needs_quotes(value: &str) -> bool {
     let prefixes = ["@", "* ", "*/", "*."];
     value == "*" || prefixes.iter().any(|prefix| value.starts_with(prefix))
-}
-
-/// Whether the author meant the text as JSON: it begins with a bracket or brace, and shows no sign of YAML. It need not
-/// be valid JSON. Otherwise JSON with a mistake would go to the YAML parser, which might read it as something else.
-fn is_meant_as_json(text: &str) -> bool {
-    let begins_like_json = text.trim_start().starts_with(['{', '[']);
-    let has_sign_of_yaml = has_comment_after_value(text)
-        || has_unquoted_first_key(text)
-        || text.split(['\n', '\r']).any(is_document_marker_or_comment);
-    begins_like_json && !has_sign_of_yaml
-}
-
-/// As in `{"id": "web"} # note`.
-fn has_comment_after_value(text: &str) -> bool {
-    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
-    matches!(values.next(), Some(Ok(_)))
-        && text[values.byte_offset()..].trim_start().starts_with('#')
-}
-
-/// As in `{id: web}`, which is YAML's flow style.
-fn has_unquoted_first_key(text: &str) -> bool {
-    let inside = text.trim_start_matches(|it: char| it.is_whitespace() || it == '{' || it == '[');
-    inside
-        .split_once(':')
-        .is_some_and(|(key, _)| !key.is_empty() && key.chars().all(char::is_alphanumeric))
-}
-
-fn is_document_marker_or_comment(line: &str) -> bool {
-    line.starts_with("---") || line.trim_end() == "..." || line.trim_start().starts_with('#')
 }
 
 impl Node {
@@ -182,7 +164,7 @@ mod tests {
     fn documents_may_be_written_as_json() {
         for text in [
             "{\"id\": \"a\"}\n---\n{\"id\": \"b\"}",
-            "{\"id\": \"a\"}\r\n--- # second\r\n\u{feff}{\"id\": \"b\"}\r\n---\r\n",
+            "{\"id\": \"a\"}\r\n--- # second\r\n{\"id\": \"b\"}\r\n---\r\n",
             "{\"id\": \"a\"}\n---\nid: b\n",
             "{\"id\": \"a\"}\r---\r{\"id\": \"b\"}\r",
             "{\"id\": \"a\"}\n--- {\n\t\"id\":\"b\"\n}\n...\n",
@@ -213,8 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_in_json_is_not_read_as_yaml() {
-        let error = parse("{\"id\": \"a\", \"cmd\": sleep}").unwrap_err();
+    fn a_mistake_in_a_json_file_is_not_read_as_yaml() {
+        let text = "{\"id\": \"a\", \"cmd\": sleep}";
+        assert_eq!(
+            parse_file("a.yaml".as_ref(), text).unwrap(),
+            parse("{id: a, cmd: sleep}").unwrap()
+        );
+        let error = parse_file("a.json".as_ref(), text).unwrap_err();
         assert_eq!(error.to_string(), "invalid JSON");
     }
 

@@ -62,7 +62,6 @@ fn ascii_json(definition: &OrderedValue<'_>) -> serde_json::Result<String> {
         ..='~' => character.to_string(),
         _ => format!("\\U{:08x}", u32::from(character)),
     });
-    // The comment keeps a file with only this document from being read as JSON.
     Ok(format!(
         "# With escapes, because of control characters.\n{}\n",
         String::from_iter(escaped)

@@ -20,7 +20,6 @@ const ABSENCES_MAX: u32 = 2;
 /// The lag of a cloud's listings: a machine may be missing for this long after its agent
 /// registered.
 const LISTING_LAG: DurationMs = DurationMs::from_secs(60);
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The leader's knowledge of the machines that exist.
 #[derive(Debug, Default)]
@@ -168,10 +167,7 @@ enum ListingError {
 /// The machines of `cluster` in the output of `list`. Those of other clusters are skipped.
 fn parse_listing(output: &str, cluster: &str) -> Result<BTreeSet<MachineName>, ListingError> {
     let mut listed = BTreeSet::new();
-    for word in output
-        .trim_start_matches(BYTE_ORDER_MARK)
-        .split_whitespace()
-    {
+    for word in output.split_whitespace() {
         let listed_cluster = cluster_in_machine_name(word)
             .ok_or_else(|| ListingError::NameInvalid(word.to_owned()))?;
         if listed_cluster == cluster {
@@ -191,7 +187,7 @@ mod tests {
         let ours = machine_name("prod", 1 << 20);
         let theirs = machine_name("prod-eu", u64::MAX);
         assert_eq!(ours.as_str(), "prod-000000000010");
-        let listed = parse_listing(&format!("\u{feff}{ours}\t{theirs}\r\n\n"), "prod");
+        let listed = parse_listing(&format!("{ours}\t{theirs}\r\n\n"), "prod");
         assert_eq!(listed, Ok([ours].into()));
         for nonsense in ["None", "prod-db", "[\"prod-000000000010", "Error: expired"] {
             assert!(parse_listing(nonsense, "prod").is_err(), "{nonsense}");

@@ -18,6 +18,7 @@ use regency_acl::Action;
 use regency_footprint::Layout;
 use regency_http::server::PeerAddr;
 use regency_runtime::memory::{MemoryError, Reservation};
+use regency_runtime::text;
 
 use crate::metrics::count_refusal;
 use crate::{Access, AccessDenied, Caller};
@@ -53,6 +54,8 @@ enum BodyRefusal {
     Denied(#[from] AccessDenied),
     #[error("Failed to read the request body: {0}")]
     Unreadable(#[from] axum::Error),
+    #[error("Failed to read the request body: {0}")]
+    NoText(std::io::Error),
 }
 
 impl IntoResponse for BodyRefusal {
@@ -68,7 +71,9 @@ impl IntoResponse for BodyRefusal {
                 (StatusCode::SERVICE_UNAVAILABLE, [(RETRY_AFTER, 1)], text).into_response()
             }
             Self::Denied(denied) => denied.into_response(),
-            Self::Unreadable(_) => (StatusCode::BAD_REQUEST, text).into_response(),
+            Self::Unreadable(_) | Self::NoText(_) => {
+                (StatusCode::BAD_REQUEST, text).into_response()
+            }
         }
     }
 }
@@ -127,6 +132,12 @@ async fn read_within_budget(
         let length = bytes.len() + data.len();
         reserve_capacity(rule, &mut bytes, length, reservation).await?;
         bytes.extend_from_slice(&data);
+    }
+    // `curl -d @FILE` sends a file as it was saved. Neither JSON nor protobuf can begin with a mark.
+    if text::has_byte_order_mark(&bytes) {
+        bytes = text::decode_text(&bytes)
+            .map_err(BodyRefusal::NoText)?
+            .into_bytes();
     }
     let limit = reservation.bytes_max();
     let media = head.headers.get(CONTENT_TYPE).map(|it| it.as_bytes());

@@ -207,7 +207,7 @@ impl PolicyFiles {
         for (kind, value) in flag_values {
             let Some(value) = value else { continue };
             let flag = kind.flag();
-            let value = value.trim_start_matches('\u{feff}').trim();
+            let value = value.trim();
             let is_inline_json = value.starts_with(['{', '[']);
             if value.is_empty() {
                 // An unset shell variable in the command line must not disable the checks.

@@ -6,7 +6,6 @@
 //! - A client that closes only its sending side gets its answer: see `half_close`.
 //! - Unread responses share one memory budget: see `response_budget`.
 //! - Responses of unknown length get a header that disables buffering in proxies.
-//! - A byte-order mark at the start of a text body is removed: see `request`.
 
 mod connection;
 mod half_close;

@@ -1,5 +1,4 @@
-//! Tests of the HTTP server over real sockets: unread bodies, stalled and slow clients, idle connections, half-closes,
-//! byte-order marks.
+//! Tests of the HTTP server over real sockets: unread bodies, stalled and slow clients, idle connections, half-closes.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -238,41 +237,6 @@ async fn a_client_that_does_not_read_is_disconnected() {
     events.send(vec![b'x'; LARGE].into()).expect("it is open");
     let dropped = tokio::time::timeout(PATIENCE, events.closed()).await;
     dropped.expect("the stream is dropped, with what waited for it");
-}
-
-#[tokio::test]
-async fn a_byte_order_mark_is_stripped_from_text_bodies() {
-    let (address, _) = server(LIMITS).await;
-    let post = async |media: &str, body: &[u8]| {
-        let head = format!(
-            "POST / HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Type: {media}\r\n\
-             Content-Length: {}\r\n\r\n",
-            body.len()
-        );
-        let mut stream = connect(address, head).await;
-        stream.set_nodelay(true).expect("a socket");
-        for byte in body {
-            stream.write_all(&[*byte]).await.expect("sent");
-        }
-        let response = read_until_closed(stream).await;
-        let at = response
-            .windows(4)
-            .position(|four| four == b"\r\n\r\n")
-            .expect("a head");
-        response[at + 4..].to_vec()
-    };
-    let json = "application/json";
-    for (media, sent, read) in [
-        (json, &b"\xef\xbb\xbf{}"[..], &b"{}"[..]),
-        (json, b"{\xef\xbb\xbf}", b"{\xef\xbb\xbf}"),
-        (json, b"\xef\xbb", b"\xef\xbb"),
-        (json, b"1", b"1"),
-        ("application/x-protobuf", b"\xef\xbb\xbf1", b"\xef\xbb\xbf1"),
-    ] {
-        assert_eq!(post(media, sent).await, read, "{media} {sent:?}");
-    }
-    let refused = post(json, b"\xff\xfe{\0}\0").await;
-    assert!(String::from_utf8_lossy(&refused).contains("UTF-16"));
 }
 
 #[tokio::test]

@@ -288,7 +288,7 @@ async fn files_work_however_they_were_saved() {
         r#"mkdir trusted; echo notes > trusted/README
         for ca in master agent; do printf '\357\273\277'; sed 's/$/\r/' $ca-ca.pem; done > trusted/both.crt
         iconv -t UTF-16 master-1.key > wide; mv wide master-1.key
-        sed -i 's/^/   /; 1i pasted from a mail' master-1.pem"#,
+        sed -i '1i pasted from a mail' master-1.pem"#,
     );
     expect(&cas.agent(Require), &master(Require, files), "Agent").await;
 }

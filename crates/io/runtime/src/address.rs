@@ -22,13 +22,13 @@ pub enum AddressError {
     #[error("'{0}' has a path after the port")]
     Path(String),
     /// The host is invalid.
-    #[error("'{0}' has no valid host before the port")]
+    #[error("'{}' has no valid host before the port", .0.escape_debug())]
     Host(String),
     /// The port is missing.
     #[error("'{0}' has no port")]
     NoPort(String),
     /// The port is no number from 1 to 65535.
-    #[error("the port of '{0}' is not a number from 1 to 65535")]
+    #[error("the port of '{}' is not a number from 1 to 65535", .0.escape_debug())]
     Port(String),
 }
 
@@ -143,6 +143,7 @@ mod tests {
             ("::1", "host"),
             ("\"m1:5050\"", "host"),
             ("a b:1", "host"),
+            ("\u{feff}m1:1", r"'\u{feff}m1:1'"),
             ("user@m1:5050", "host"),
             ("[m1]:5050", "host"),
             ("m1:0", "port of"),

@@ -3,6 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8};
+
 /// Reads a text file in UTF-8, or in UTF-16 with a byte-order mark, which is removed.
 ///
 /// # Errors
@@ -34,45 +36,38 @@ pub fn non_blank(value: Option<&str>) -> Option<&str> {
 /// # Errors
 /// When they are neither UTF-8 nor UTF-16 with a byte-order mark.
 pub fn decode_text(bytes: &[u8]) -> io::Result<String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => match std::str::from_utf8(bytes) {
-            Ok(text) => text.trim_start_matches('\u{feff}').to_owned(),
-            Err(error) => {
-                return Err(encoding_error(&format!(
-                    "byte {} is not UTF-8",
-                    error.valid_up_to() + 1
-                )));
-            }
-        },
+    let (text, is_malformed) = decode(bytes);
+    let (character, problem) = if is_malformed {
+        (char::REPLACEMENT_CHARACTER, "bytes that are not valid text")
+    } else {
+        ('\0', "a zero byte, as in UTF-16 without a byte-order mark")
     };
-    match text.find('\0') {
+    match text.split('\n').position(|line| line.contains(character)) {
         None => Ok(text),
-        Some(at) => Err(encoding_error(&format!(
-            "byte {} is zero, as in UTF-16",
-            at + 1
-        ))),
-    }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
-    let (units, rest) = bytes.as_chunks::<2>();
-    let units = units.iter().copied().map(unit);
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    match text {
-        Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err(encoding_error(
-            "invalid UTF-16, despite its byte-order mark",
+        Some(index) => Err(io::Error::new(
+            ErrorKind::InvalidData,
+            format!("line {} has {problem}; save the file as UTF-8", index + 1),
         )),
     }
 }
 
-fn encoding_error(reason: &str) -> io::Error {
-    io::Error::new(
-        ErrorKind::InvalidData,
-        format!("{reason}; save the file as UTF-8"),
-    )
+/// As [`decode_text`], with U+FFFD for invalid bytes, for formats that allow any data around their own.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    decode(bytes).0
+}
+
+/// Whether the bytes begin with a byte-order mark.
+#[must_use]
+pub fn has_byte_order_mark(bytes: &[u8]) -> bool {
+    Encoding::for_bom(bytes).is_some()
+}
+
+/// The text, and whether invalid bytes were replaced.
+fn decode(bytes: &[u8]) -> (String, bool) {
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    // Files that were joined may each have begun with a mark.
+    (text.replace("\n\u{feff}", "\n"), is_malformed)
 }
 
 #[cfg(test)]
@@ -102,11 +97,27 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_encoding_is_refused_with_advice() {
+    fn joined_files_lose_the_mark_of_each() {
+        let joined = format!("\u{feff}{TEXT}").repeat(2);
+        assert_eq!(
+            decode_text(joined.as_bytes()).expect("a text"),
+            TEXT.repeat(2)
+        );
+    }
+
+    #[test]
+    fn an_invalid_encoding_is_refused_with_its_line_and_advice() {
         let without_mark = &utf16_of("cpus:1", u16::to_le_bytes)[2..];
-        for bytes in [b"K\xf6ln".as_slice(), without_mark, b"\xff\xfea"] {
-            let error = decode_text(bytes).expect_err("no text");
-            assert!(error.to_string().contains("UTF-8"), "{error}");
+        for (bytes, cause) in [
+            (b"a\r\nK\xf6ln".as_slice(), "line 2 has bytes that"),
+            (without_mark, "line 1 has a zero byte"),
+            (b"\xff\xfea", "line 1 has bytes that"),
+        ] {
+            let error = decode_text(bytes).expect_err("no text").to_string();
+            assert!(
+                error.starts_with(cause) && error.ends_with("as UTF-8"),
+                "{error}"
+            );
         }
     }
 }

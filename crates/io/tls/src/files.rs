@@ -141,12 +141,7 @@ fn has_ca_file_extension(path: &Path) -> bool {
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> TlsError {
-    let problem = match error.kind() {
-        io::ErrorKind::InvalidData => {
-            "not PEM text; convert DER or PKCS #12 to PEM with openssl".to_owned()
-        }
-        _ => format!("cannot read: {error}; check the path and its permissions"),
-    };
+    let problem = format!("cannot read: {error}; check the path and its permissions");
     TlsError::file(path, problem)
 }
 
@@ -157,34 +152,24 @@ pub(crate) fn revocation_list_pem(der: &[u8]) -> String {
     format!("-----BEGIN {CRL_LABEL}-----\n{lines}-----END {CRL_LABEL}-----\n")
 }
 
-/// Undoes what pasting and concatenating do to PEM text: indentation, byte-order marks in the middle, and a block that
-/// begins on the line where the previous one ends.
-fn repair_layout(text: &str) -> String {
-    const BYTE_ORDER_MARK: char = '\u{feff}';
-    let separated = text.replace("----------BEGIN", "-----\n-----BEGIN");
-    let is_blank = |it: char| it.is_whitespace() || it == BYTE_ORDER_MARK;
-    separated
-        .lines()
-        .flat_map(|line| [line.trim_matches(is_blank), "\n"])
-        .collect()
-}
-
 impl PemFile {
     pub(crate) fn read(path: &Path) -> Result<Self, TlsError> {
         let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
-        let text = regency_runtime::text::decode_text(&bytes).or_else(|error| {
-            // Blocks are ASCII, and any data may stand around them (RFC 7468, section 2).
-            let text = String::from_utf8_lossy(&bytes);
-            if text.contains("-----BEGIN ") {
-                Ok(text.into_owned())
-            } else {
-                Err(unreadable(path, &error))
-            }
-        })?;
-        Ok(Self {
+        let file = Self {
             path: path.to_owned(),
-            text: repair_layout(&text),
-        })
+            // Blocks are ASCII, and any data may stand around them (RFC 7468, section 2).
+            text: regency_runtime::text::decode_lossy(&bytes),
+        };
+        // The reader of rustls would silently skip such a block, which may be a revocation list.
+        let is_misplaced =
+            |line: &str| !line.starts_with('#') && line.rfind("-----BEGIN ") > Some(0);
+        if let Some(index) = file.text.lines().position(is_misplaced) {
+            return Err(file.error(format!(
+                "-----BEGIN is not at the start of line {}; remove the indentation, or add a line break before it",
+                index + 1
+            )));
+        }
+        Ok(file)
     }
 
     /// A file with at least one revocation list. CAs publish theirs as DER, which is taken too.
@@ -257,7 +242,7 @@ impl PemFile {
         }
         if certificates.is_empty() {
             return Err(
-                self.error("no certificate in this file; give one with a BEGIN CERTIFICATE block")
+                self.error("no certificate in PEM in this file; give one with a BEGIN CERTIFICATE block, or convert DER or PKCS #12 with openssl")
             );
         }
         Ok(certificates)
@@ -272,7 +257,7 @@ impl PemFile {
                 self.error("the key is in the format of OpenSSH; convert it with `ssh-keygen -p -m PKCS8 -f FILE`")
             }
             pem::Error::NoItemsFound => {
-                self.error("no private key in this file; give one with a BEGIN PRIVATE KEY block")
+                self.error("no private key in PEM in this file; give one with a BEGIN PRIVATE KEY block, or convert DER or PKCS #12 with openssl")
             }
             _ => self.damaged(),
         })
@@ -282,6 +267,21 @@ impl PemFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_block_that_would_be_skipped_is_refused_with_its_line() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("ca.pem");
+        let block = revocation_list_pem(b"list");
+        for (text, line) in [
+            (format!("{block}  {block}"), 4),
+            (format!("{}{block}", block.trim_end()), 3),
+        ] {
+            std::fs::write(&path, text).expect("written");
+            let error = PemFile::read(&path).err().expect("refused").to_string();
+            assert!(error.contains(&format!("start of line {line};")), "{error}");
+        }
+    }
 
     #[test]
     fn the_own_files_in_a_directory_of_cas_are_no_cas() {

@@ -221,7 +221,7 @@ const CASES: &[(&str, bool, Option<&str>)] = &[
     (
         "issue mid ca $CA; issue own mid $OWN; printf %s \"$(cat mid.pem)$(cat own.pem)\" > own.pem",
         false,
-        None,
+        Some("add a line break"),
     ),
 ];
 

@@ -52,13 +52,9 @@ impl RequestContext {
             .map_or("", |(_, value)| value)
     }
 
-    /// Reads the body. A byte order mark is not JSON, but editors write one.
+    /// Reads the body.
     pub(super) fn json(&self) -> Result<serde_json::Value, Error> {
-        let text = self
-            .body
-            .strip_prefix(b"\xEF\xBB\xBF")
-            .unwrap_or(&self.body);
-        serde_json::from_slice(text).map_err(|error| Error::malformed("/", error.to_string()))
+        serde_json::from_slice(&self.body).map_err(|error| Error::malformed("/", error.to_string()))
     }
 
     /// Reads a body that is an object, with errors that name the field.

@@ -4,7 +4,6 @@
 //! `master/frameworks/NAME/ID/calls/accept`.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,6 +12,8 @@ use regency_types::{ClusterId, FrameworkId, TaskState};
 use regency_wire::v1::offer::operation::Type as OperationType;
 use regency_wire::v1::scheduler::call::Type as CallType;
 use regency_wire::v1::scheduler::event::Type as EventType;
+
+use crate::query::url::percent_encoded;
 
 const CALLS: [CallType; 17] = [
     CallType::Subscribe,
@@ -237,22 +238,6 @@ pub(super) fn write(state: &State, keys: &mut BTreeMap<String, f64>) {
             );
         }
     }
-}
-
-/// A name, escaped for use as a segment of a key.
-fn percent_encoded(name: &str) -> String {
-    let mut encoded = String::new();
-    for byte in name.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                encoded.push(char::from(byte));
-            }
-            other => {
-                let _ = write!(encoded, "%{other:02X}");
-            }
-        }
-    }
-    encoded
 }
 
 #[cfg(test)]

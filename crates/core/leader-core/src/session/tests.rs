@@ -289,7 +289,7 @@ fn abilities_are_stored_with_the_registration() {
 }
 
 #[test]
-fn an_outdated_agent_is_told_what_to_install_and_never_to_end_its_tasks() {
+fn an_outdated_agent_is_refused_with_advice_and_keeps_its_tasks() {
     let (known, _, agent) = attached();
     let mut gone = known.clone();
     let command = MarkAgentGone {

@@ -19,7 +19,7 @@ pub(crate) struct Document {
 impl Document {
     /// The documents that are not empty.
     pub(crate) fn parse_all(file: &Path, text: &str) -> anyhow::Result<Vec<Self>> {
-        let nodes = syntax::parse(text)?.into_iter();
+        let nodes = syntax::parse_file(file, text)?.into_iter();
         let nodes = nodes.filter(|it| !matches!(it, Node::Scalar(Value::Null, _)));
         Ok(nodes.map(|node| Self::new(file, node)).collect())
     }
