@@ -21,7 +21,7 @@ def measure(testbed: Testbed, program: Path, ports: forwarding.Ports, seconds: i
     eventually(partial(get, f"{LOOPBACK}:{ports['/web']}", "/"), PATIENCE)
     figures = forwarding.measure(testbed, "discovery", ports, seconds)
     for kind, query in QUERIES.items():
-        measured = queries.measure(testbed, "discovery", testbed.write("queries", query), seconds)
+        measured = queries.measure(testbed, testbed.write("queries", query), seconds)
         figures |= {f"{kind}: {name}": value for name, value in measured.items()}
     testbed.stop("discovery")
     return figures

@@ -1,4 +1,4 @@
-"""Measures batch jobs on Regency and on Nomad. Start it with `run`, which gives it a network of its own."""
+"""Measures batch jobs. Start it with `run`, which gives it a network of its own."""
 
 from __future__ import annotations
 
@@ -19,10 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-import systems
-from systems import Shape, System, wait
-
-CLUSTERS = {"regency": systems.regency, "nomad": systems.nomad}
+from systems import Shape, System, regency, wait
 
 Figures = dict[str, float]
 
@@ -71,11 +68,11 @@ def latency(system: System, directory: Path, samples: int) -> Figures:
     }
 
 
-def measure(name: str, flags: argparse.Namespace, part: Callable[[System, Path], Figures]) -> Figures:
+def measure(flags: argparse.Namespace, part: Callable[[System, Path], Figures]) -> Figures:
     """On a new cluster that has run one job. Its directory is kept if this fails."""
-    directory = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=flags.dir)).resolve()
+    directory = Path(tempfile.mkdtemp(prefix="regency-", dir=flags.dir)).resolve()
     try:
-        with CLUSTERS[name](flags.programs[name], Shape(flags.servers, flags.slots), directory) as system:
+        with regency(flags.binary, Shape(flags.servers, flags.slots), directory) as system:
             system.submit("first", "true")
             await_success(system, "first")
             figures = part(system, directory)
@@ -83,10 +80,6 @@ def measure(name: str, flags: argparse.Namespace, part: Callable[[System, Path],
                 raise RuntimeError("the leader has changed")
     except Exception as error:
         raise RuntimeError(f"{error}; the logs are in {directory}") from error
-    # Nomad leaves a file system for the secrets of each task.
-    for mount in Path("/proc/mounts").read_text().splitlines():
-        if (point := Path(mount.split()[1])).is_relative_to(directory):
-            subprocess.run(["umount", point], check=True)
     shutil.rmtree(directory)
     return figures
 
@@ -94,11 +87,9 @@ def measure(name: str, flags: argparse.Namespace, part: Callable[[System, Path],
 def parse_flags() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="run", formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("binary", help="the program regency")
-    parser.add_argument("--systems", nargs="+", choices=list(CLUSTERS), default=list(CLUSTERS), help="to measure")
-    parser.add_argument("--jobs", type=int, default=2000, help="jobs for the throughput of each system; 0 for none")
-    parser.add_argument("--samples", type=int, default=200, help="jobs for the latency of each system; 0 for none")
-    parser.add_argument("--sizes", type=int, nargs="*", default=[200], help="further numbers of jobs, for Regency")
-    parser.add_argument("--servers", type=int, choices=[1, 3, 5], default=3, help="masters, and servers of Nomad")
+    parser.add_argument("--jobs", type=int, nargs="*", default=[200, 2000], help="numbers of jobs for the throughput")
+    parser.add_argument("--samples", type=int, default=200, help="jobs for the latency; 0 for none")
+    parser.add_argument("--servers", type=int, choices=[1, 3, 5], default=3, help="masters")
     parser.add_argument("--slots", type=int, default=16, help="tasks that the agent can run at a time")
     parser.add_argument("--clients", type=int, default=8, help="connections that submit jobs")
     parser.add_argument("--dir", default=tempfile.gettempdir(), help="a directory on the disk to test")
@@ -106,32 +97,26 @@ def parse_flags() -> argparse.Namespace:
     flags = parser.parse_args()
     if [name for _, name in socket.if_nameindex()] != ["lo"]:
         parser.error("start it with chaos-tests/bench/jobs/run")
-    flags.programs = {"regency": flags.binary, "nomad": os.environ["NOMAD"]}
     return flags
 
 
 def main() -> int:
     flags = parse_flags()
-    steps = [(name, "latency", partial(latency, samples=flags.samples)) for name in flags.systems if flags.samples]
-    sizes = [(name, flags.jobs) for name in flags.systems if flags.jobs]
-    sizes += [("regency", jobs) for jobs in flags.sizes if "regency" in flags.systems]
-    steps += [(name, "throughput", partial(throughput, jobs=jobs, clients=flags.clients)) for name, jobs in sizes]
+    steps = [("latency", partial(latency, samples=flags.samples))] if flags.samples else []
+    steps += [("throughput", partial(throughput, jobs=jobs, clients=flags.clients)) for jobs in flags.jobs]
     results = []
-    for name, kind, part in steps:
+    for kind, part in steps:
         try:
-            figures = {key: round(value, 2) for key, value in measure(name, flags, part).items()}
+            figures = {key: round(value, 2) for key, value in measure(flags, part).items()}
         except RuntimeError as error:
             figures = {**part.keywords, "error": str(error)}
-        results.append({"system": name, "measurement": kind, **figures})
+        results.append({"measurement": kind, **figures})
         line = ", ".join(f"{key} {value}" for key, value in figures.items())
-        print(f"{name} {kind}: {line}", file=sys.stderr if flags.json else sys.stdout, flush=True)
+        print(f"{kind}: {line}", file=sys.stderr if flags.json else sys.stdout, flush=True)
     if flags.json:
-        versions = {
-            name: subprocess.check_output([flags.programs[name], "--version"], text=True).splitlines()[0]
-            for name in flags.systems
-        }
+        version = subprocess.check_output([flags.binary, "--version"], text=True).splitlines()[0]
         settings = {"servers": flags.servers, "slots": flags.slots, "clients": flags.clients, "cpus": os.cpu_count()}
-        print(json.dumps({"versions": versions, **settings, "results": results}, indent=2))
+        print(json.dumps({"version": version, **settings, "results": results}, indent=2))
     return int(any("error" in it for it in results))
 
 

@@ -60,7 +60,7 @@ enum Command {
     Services(services::Flags),
     /// Measure failovers and commits with and without TLS, authentication and ACLs.
     Tls(tls::Flags),
-    /// Measure replication alone, in comparison with etcd and ZooKeeper.
+    /// Measure replication alone, in comparison with etcd.
     #[command(subcommand)]
     Raft(raft::Command),
 }

@@ -1,11 +1,10 @@
-//! A common client for the systems of the Raft benchmark: Regency, etcd and ZooKeeper.
+//! A common client for the systems of the Raft benchmark: Regency and etcd.
 
 use bytes::Bytes;
 
 use super::etcd::Etcd;
 use super::pipe::ConnectionClosed;
 use super::regency::{LeaderClient, RegencyClient};
-use super::zookeeper::ZooKeeper;
 
 /// The reason why a write was not acknowledged.
 #[derive(Debug, thiserror::Error)]
@@ -30,8 +29,6 @@ pub(crate) enum Client {
     LeaderFollowing(LeaderClient),
     /// To one member of etcd; any of them takes writes.
     Etcd(Etcd),
-    /// To one member of ZooKeeper; any of them takes writes.
-    ZooKeeper(ZooKeeper),
 }
 
 impl Client {
@@ -41,17 +38,6 @@ impl Client {
             Self::Regency(ours) => ours.put(key, value).await,
             Self::LeaderFollowing(all) => all.put(key, value).await,
             Self::Etcd(etcd) => etcd.put(key, value).await,
-            Self::ZooKeeper(zookeeper) => zookeeper.put(key, value).await,
-        }
-    }
-
-    /// Makes a key that is not there yet.
-    pub(crate) async fn create(&self, key: u32, value: Bytes) -> Result<(), ClientError> {
-        match self {
-            Self::ZooKeeper(zookeeper) => zookeeper.create(key, value).await,
-            Self::Regency(_) | Self::LeaderFollowing(_) | Self::Etcd(_) => {
-                self.put(key, value).await
-            }
         }
     }
 
@@ -61,7 +47,6 @@ impl Client {
             Self::Regency(ours) => ours.barrier().await,
             Self::LeaderFollowing(all) => all.current().barrier().await,
             Self::Etcd(etcd) => etcd.read().await,
-            Self::ZooKeeper(zookeeper) => zookeeper.read().await,
         }
     }
 
@@ -71,7 +56,6 @@ impl Client {
             Self::Regency(ours) => Ok(ours.status().await?.term),
             Self::LeaderFollowing(all) => Ok(all.current().status().await?.term),
             Self::Etcd(etcd) => Ok(etcd.header().await?.raft_term),
-            Self::ZooKeeper(_) => Err(ClientError::Failed("ZooKeeper has no terms".to_owned())),
         }
     }
 
@@ -81,7 +65,6 @@ impl Client {
             Self::Regency(ours) => Ok(ours.status().await?.is_leader),
             Self::LeaderFollowing(all) => Ok(all.current().status().await?.is_leader),
             Self::Etcd(etcd) => etcd.leads().await,
-            Self::ZooKeeper(zookeeper) => zookeeper.leads().await,
         }
     }
 }

@@ -19,7 +19,6 @@ use super::flags::CommonFlags;
 use super::process::Process;
 use super::regency::{self, LeaderClient, RegencyClient};
 use super::system::{Product, System};
-use super::zookeeper::{self, ZooKeeper};
 
 /// Number of members of a cluster.
 pub(crate) const MEMBERS: usize = 3;
@@ -65,7 +64,7 @@ pub(crate) struct MemberLayout<'a> {
     pub(crate) i: usize,
     /// The address of each member for clients.
     pub(crate) clients: &'a [SocketAddr],
-    /// The address of each member for the others, then a second one of each.
+    /// The address of each member for the others.
     pub(crate) peers: &'a [SocketAddr],
     pub(crate) home: &'a Path,
     /// Absent without TLS.
@@ -106,8 +105,8 @@ impl Cluster {
             .prefix(&format!("regency-bench-{system}-"))
             .tempdir_in(&parent)
             .with_context(|| format!("cannot make a directory in {}", parent.display()))?;
-        // One for clients of each member, and up to two for the members among themselves.
-        let mut ports = free_ports(3 * MEMBERS)?;
+        // One for clients of each member, and one for the members among themselves.
+        let mut ports = free_ports(2 * MEMBERS)?;
         if let Some(namespaces) = &namespaces {
             for (n, address) in ports.iter_mut().enumerate() {
                 address.set_ip(namespaces.address(namespace_number(n % MEMBERS)));
@@ -137,7 +136,6 @@ impl Cluster {
                     regency::program(layout, engine, timing, policy)?
                 }
                 Product::Etcd => etcd::program(layout, tuned),
-                Product::ZooKeeper => zookeeper::program(layout, tuned)?,
             };
             if let Some(namespaces) = &namespaces {
                 program = program.in_namespace(&namespaces.path(namespace_number(i)));
@@ -244,7 +242,7 @@ impl Cluster {
             let value = value.clone();
             creating.spawn(async move {
                 // To make a key again does no harm: it may be tried until it is known to be there.
-                while let Err(error) = client.create(key, value.clone()).await {
+                while let Err(error) = client.put(key, value.clone()).await {
                     if Instant::now() >= given_up {
                         return Err(error);
                     }
@@ -327,7 +325,6 @@ impl MemberEndpoint {
         Ok(match self.kind {
             Product::Regency(_) => Client::Regency(RegencyClient::connect(self.address).await?),
             Product::Etcd => Client::Etcd(Etcd::connect(self.address).await?),
-            Product::ZooKeeper => Client::ZooKeeper(ZooKeeper::connect(self.address).await?),
         })
     }
 }

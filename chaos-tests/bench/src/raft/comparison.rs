@@ -128,12 +128,7 @@ impl Row {
 }
 
 const ENGINES: [&str; 2] = ["sled", "segment"];
-const OTHERS: [System; 4] = [
-    System::Etcd,
-    System::EtcdTuned,
-    System::ZooKeeper,
-    System::ZooKeeperTuned,
-];
+const OTHERS: [System; 2] = [System::Etcd, System::EtcdTuned];
 
 /// Prints the rows beside their bars, and then beside the others.
 pub(crate) fn print(rows: &[Row]) {
@@ -157,7 +152,7 @@ pub(crate) fn print(rows: &[Row]) {
     println!("{bars}");
     println!();
 
-    let mut ratios = table::new(&["figure", "etcd", "", "tuned", "", "zk", "", "tuned", ""]);
+    let mut ratios = table::new(&["figure", "etcd", "", "tuned", ""]);
     for row in rows {
         if !OTHERS.iter().any(|other| row.figures.contains_key(other)) {
             continue;
@@ -176,7 +171,7 @@ pub(crate) fn print(rows: &[Row]) {
         }
         ratios.add_row(cells);
     }
-    align(&mut ratios, &[1, 3, 5, 7]);
+    align(&mut ratios, &[1, 3]);
     println!("{ratios}");
     println!("beside each figure: how many times better sled/segment are");
 }
@@ -222,7 +217,7 @@ mod tests {
             (System::Sled, 20.0),
             (System::SegmentFast, f64::INFINITY),
             (System::Etcd, 4.0),
-            (System::ZooKeeper, 10.0),
+            (System::EtcdTuned, 10.0),
         ]);
         Row::new(8, "commits/s".to_owned(), (must, moonshot), more, figures)
     }
@@ -253,7 +248,7 @@ mod tests {
         assert_eq!(figure, 20.0);
         assert_eq!(sled.reached, BarReached::Must);
         assert_eq!(sled.ratios[&System::Etcd], 5.0);
-        assert_eq!(sled.ratios[&System::ZooKeeper], 2.0);
+        assert_eq!(sled.ratios[&System::EtcdTuned], 2.0);
         let latency = row(false, None, None);
         let (sled, _) = latency.rating_for("sled").expect("measured");
         assert_eq!(sled.ratios[&System::Etcd], 0.2);

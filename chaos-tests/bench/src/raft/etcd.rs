@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tonic::transport::{Channel, Endpoint};
 
 use super::client::ClientError;
-use super::cluster::{MEMBERS, MemberLayout};
+use super::cluster::MemberLayout;
 use super::process::CommandLine;
 
 #[allow(
@@ -40,7 +40,7 @@ pub(crate) fn program(layout: MemberLayout<'_>, tuned: bool) -> CommandLine {
     } = layout;
     let scheme = certificate.map_or("http", |_| "https");
     let members: Vec<String> = (1..)
-        .zip(&peers[..MEMBERS])
+        .zip(peers)
         .map(|(n, peer)| format!("member{n}={scheme}://{peer}"))
         .collect();
     let mut args = vec![

@@ -15,7 +15,7 @@ use super::latency::{LatencyHistogram, LatencySummary, ms};
 use super::probe::{Ack, Probes};
 use super::report;
 use super::retrying_client::{RequestCounts, RetryingClient};
-use super::system::{Product, System};
+use super::system::System;
 use super::table;
 use crate::stats;
 
@@ -67,7 +67,7 @@ pub(crate) enum LeaderFault {
     Freeze,
     /// Loss of all its packets. Needs root and iproute2.
     Unplug,
-    /// Leadership transfer. Not supported by ZooKeeper.
+    /// Leadership transfer.
     HandOver,
 }
 
@@ -131,9 +131,6 @@ pub(crate) async fn measure(
     let mut cluster =
         Cluster::start_in(namespaces, system, SnapshotPolicy::default(), &flags.common).await?;
     for &way in &flags.ways {
-        if way == LeaderFault::HandOver && system.kind() == Product::ZooKeeper {
-            continue;
-        }
         let begun = Instant::now();
         let mut gaps = LatencyHistogram::new();
         let mut gaps_ms = Vec::new();

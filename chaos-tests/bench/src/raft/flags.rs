@@ -14,7 +14,7 @@ pub(crate) struct CommonFlags {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "sled,segment,etcd,etcd-tuned,zookeeper,zookeeper-tuned"
+        default_value = "sled,segment,etcd,etcd-tuned"
     )]
     pub(crate) systems: Vec<System>,
 

@@ -1,4 +1,4 @@
-//! Length-prefixed, numbered frames over TCP, as used by ZooKeeper and between the load generator and a Regency member.
+//! Length-prefixed, numbered frames over TCP, between the load generator and a Regency member.
 //!
 //! A frame is its length in 4 bytes, the number of the request in 4 bytes, and a body; big-endian.
 

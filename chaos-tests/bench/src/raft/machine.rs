@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context as _;
 use serde::Serialize;
 
-use super::{etcd, zookeeper};
+use super::etcd;
 
 /// Hardware, kernel and load of this machine.
 #[derive(Debug, Clone, Serialize)]
@@ -58,18 +58,11 @@ impl fmt::Display for MachineInfo {
     }
 }
 
-/// Returns the versions of this program and of the other installed systems.
+/// Returns the versions of this program and of etcd, if that is installed.
 pub(crate) fn versions() -> BTreeMap<&'static str, String> {
     let mut versions = BTreeMap::from([("regency", env!("CARGO_PKG_VERSION").to_owned())]);
-    let etcd = version(etcd::PROGRAM, &["--version"]);
-    let zookeeper = version(
-        "dpkg-query",
-        &["--show", "--showformat=${Version}", zookeeper::PACKAGE],
-    );
-    for (name, version) in [("etcd", etcd), ("zookeeper", zookeeper)] {
-        if let Some(version) = version {
-            versions.insert(name, version);
-        }
+    if let Some(version) = version(etcd::PROGRAM, &["--version"]) {
+        versions.insert("etcd", version);
     }
     versions
 }

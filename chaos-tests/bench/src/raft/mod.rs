@@ -1,4 +1,4 @@
-//! `regency-bench raft`: benchmarks of replication alone, for Regency, etcd and ZooKeeper.
+//! `regency-bench raft`: benchmarks of replication alone, for Regency and etcd.
 //!
 //! Each system has three members on one machine, each a process with its own directory on the same disk. A write counts
 //! once a majority has synced it.
@@ -34,7 +34,6 @@ mod system;
 pub(crate) mod table;
 mod targets;
 mod throughput;
-mod zookeeper;
 
 pub(crate) use self::process::{cpu_of, resident_mib_of};
 

@@ -14,8 +14,6 @@ use super::frame;
 
 /// Requests that may be queued for writing; beyond this the caller waits.
 const QUEUE_MAX: usize = 4096;
-/// Numbers of requests stay below this: ZooKeeper uses the highest ones for itself.
-const IDS: u32 = 1 << 30;
 
 /// The connection ended before the response came. The request may have been executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -37,11 +35,6 @@ pub(crate) struct Pipe {
 impl Pipe {
     pub(crate) async fn connect(address: SocketAddr) -> std::io::Result<Self> {
         let stream = TcpStream::connect(address).await?;
-        Self::over(stream)
-    }
-
-    /// Over a connection that was made and greeted already.
-    pub(crate) fn over(stream: TcpStream) -> std::io::Result<Self> {
         stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();
         let waiting: PendingRequests = Arc::new(Mutex::new(Some(HashMap::new())));
@@ -60,7 +53,7 @@ impl Pipe {
 
     /// Sends a request and waits for the body of its answer.
     pub(crate) async fn call(&self, body: &[&[u8]]) -> Result<Bytes, ConnectionClosed> {
-        let id = self.next.fetch_add(1, Ordering::Relaxed) % IDS;
+        let id = self.next.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
         match &mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) {
             Some(waiting) => waiting.insert(id, answer),
@@ -69,16 +62,6 @@ impl Pipe {
         let sent = self.queue.send(frame::encode(id, body)).await;
         sent.map_err(|_| ConnectionClosed)?;
         answered.await.map_err(|_| ConnectionClosed)
-    }
-
-    /// Sends a request with a given number, without waiting for a response.
-    pub(crate) async fn send_one_way(
-        &self,
-        id: u32,
-        body: &[&[u8]],
-    ) -> Result<(), ConnectionClosed> {
-        let sent = self.queue.send(frame::encode(id, body)).await;
-        sent.map_err(|_| ConnectionClosed)
     }
 }
 

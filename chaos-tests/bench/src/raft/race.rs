@@ -235,9 +235,7 @@ impl Flags {
             add(Part::Load, run, &loaded);
         }
         add(Part::Failover, 1, &with_fast(systems));
-        // What ZooKeeper is tuned by, no snapshots, would only prolong a restart.
-        let restarted = of(|system| system.is_regency() || !system.is_tuned());
-        add(Part::Restart, 1, &restarted);
+        add(Part::Restart, 1, &loaded);
         let ours = of(|system| system.is_regency());
         add(Part::CatchUp, 1, &ours);
         add(Part::Snapshot, 1, &ours);
@@ -271,7 +269,6 @@ impl Flags {
     fn load(&self) -> throughput::Flags {
         throughput::Flags {
             common: self.common.clone(),
-            // The most first: a Java machine is warm then.
             concurrency: vec![1_000, 64, 1],
             rate: vec![8_000, 10_000, 30_000],
             no_rate: false,

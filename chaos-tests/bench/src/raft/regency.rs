@@ -8,7 +8,7 @@ use bytes::Bytes;
 use regency_raft_store::Profile;
 
 use super::client::ClientError;
-use super::cluster::{MEMBERS, MemberLayout, SnapshotPolicy};
+use super::cluster::{MemberLayout, SnapshotPolicy};
 use super::fill::StateSize;
 use super::member::{MemberConfig, MemberStatus, SnapshotStats, op, verdict};
 use super::pipe::Pipe;
@@ -34,7 +34,7 @@ pub(crate) fn program(
     let config = MemberConfig {
         node: i as u64 + 1,
         data_dir: home.join("data"),
-        raft: peers[..MEMBERS].iter().map(SocketAddr::to_string).collect(),
+        raft: peers.iter().map(SocketAddr::to_string).collect(),
         client: clients[i].to_string(),
         engine: engine.to_owned(),
         timing: timing.name().to_owned(),

@@ -23,8 +23,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
 #[command(mut_arg("systems", |systems| systems
-    .default_value("sled,segment,etcd,etcd-tuned")
-    .help("The systems to measure, all at once; not ZooKeeper. Those that are not installed are left out")))]
+    .help("The systems to measure, all at once. Those that are not installed are left out")))]
 pub(crate) struct Flags {
     #[command(flatten)]
     common: CommonFlags,

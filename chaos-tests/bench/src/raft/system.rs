@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::{etcd, zookeeper};
+use super::etcd;
 
 /// A system in one configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, clap::ValueEnum)]
@@ -23,14 +23,6 @@ pub(crate) enum System {
     Etcd,
     /// etcd with a heartbeat interval of 10 ms and an election timeout of 100 ms.
     EtcdTuned,
-    /// ZooKeeper with the timing of its sample configuration.
-    #[value(name = "zookeeper")]
-    #[serde(rename = "zookeeper")]
-    ZooKeeper,
-    /// ZooKeeper with a tick of 100 ms, a heap of fixed size and no snapshots during runs.
-    #[value(name = "zookeeper-tuned")]
-    #[serde(rename = "zookeeper-tuned")]
-    ZooKeeperTuned,
 }
 
 /// The product behind a [`System`].
@@ -39,7 +31,6 @@ pub(crate) enum Product {
     /// Regency, on this log engine.
     Regency(&'static str),
     Etcd,
-    ZooKeeper,
 }
 
 impl System {
@@ -52,8 +43,6 @@ impl System {
             Self::SegmentFast => "segment-fast",
             Self::Etcd => "etcd",
             Self::EtcdTuned => "etcd-tuned",
-            Self::ZooKeeper => "zookeeper",
-            Self::ZooKeeperTuned => "zookeeper-tuned",
         }
     }
 
@@ -62,7 +51,6 @@ impl System {
             Self::Sled | Self::SledFast => Product::Regency("sled"),
             Self::Segment | Self::SegmentFast => Product::Regency("segment"),
             Self::Etcd | Self::EtcdTuned => Product::Etcd,
-            Self::ZooKeeper | Self::ZooKeeperTuned => Product::ZooKeeper,
         }
     }
 
@@ -72,23 +60,19 @@ impl System {
 
     /// Whether it is set up for speed where its defaults are not.
     pub(crate) fn is_tuned(self) -> bool {
-        matches!(
-            self,
-            Self::SledFast | Self::SegmentFast | Self::EtcdTuned | Self::ZooKeeperTuned
-        )
+        matches!(self, Self::SledFast | Self::SegmentFast | Self::EtcdTuned)
     }
 
     /// Returns what this machine lacks to run the system, and how to install it.
     pub(crate) fn missing(self) -> Option<String> {
-        let (files, package): (&[&str], _) = match self.kind() {
-            Product::Regency(_) => return None,
-            Product::Etcd => (&[etcd::PROGRAM], etcd::PACKAGE),
-            Product::ZooKeeper => (&[zookeeper::JAVA, zookeeper::JAR], zookeeper::PACKAGE),
-        };
-        let missing = files.iter().find(|file| !Path::new(file).exists())?;
-        Some(format!(
-            "{self} is not installed ({missing}): apt install {package}"
-        ))
+        let is_missing = self.kind() == Product::Etcd && !Path::new(etcd::PROGRAM).exists();
+        is_missing.then(|| {
+            format!(
+                "{self} is not installed ({}): apt install {}",
+                etcd::PROGRAM,
+                etcd::PACKAGE
+            )
+        })
     }
 }
 
