@@ -23,9 +23,9 @@ class Console:
     def __init__(self, executor: Executor) -> None:
         self._executor = executor
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            # As under nohup.
-            if signal.getsignal(number) is not signal.SIG_IGN:
-                signal.signal(number, lambda *_: executor.interrupt())
+            # One that is ignored, as under nohup, gets a handler too: steps would inherit SIG_IGN, and not stop.
+            is_ignored = signal.getsignal(number) is signal.SIG_IGN
+            signal.signal(number, (lambda *_: None) if is_ignored else (lambda *_: executor.interrupt()))
 
     def show(self, text: str) -> None:
         try:

@@ -154,7 +154,7 @@ impl Cluster {
 
     async fn spawn(program: &Path, flags: &[&str], demand: Demand) -> Self {
         let turn = Turn::acquire(demand).await;
-        let tmp = tempfile::tempdir().expect("a directory");
+        let mut tmp = tempfile::tempdir().expect("a directory");
         let mut command = LocalProcess::command(program);
         command.stderr(File::create(tmp.path().join(STDERR_FILE)).expect("a writable directory"));
         if !flags.iter().copied().any(is_timing_flag) {
@@ -166,7 +166,10 @@ impl Cluster {
             .await
             .context("regency local says nothing")
             .and_then(|attached| attached)
-            .unwrap_or_else(|error| panic!("{error:#}\n{}", read_stderr(tmp.path())));
+            .unwrap_or_else(|error| {
+                tmp.disable_cleanup(true);
+                panic!("{error:#}\n{}", read_stderr(tmp.path()))
+            });
         Self {
             local,
             http: ready.admin_http().expect("the files of admin"),
@@ -484,7 +487,8 @@ impl Cluster {
         processes_naming(&self.ready.dir)
     }
 
-    fn show_logs(&self) {
+    /// Prints the end of each log, and keeps a copy, because `regency local` removes its files when it ends.
+    fn keep_logs(&self) {
         use std::io::Write;
 
         let mut stderr = std::io::stderr().lock();
@@ -492,8 +496,13 @@ impl Cluster {
             let text = std::fs::read_to_string(&info.log).unwrap_or_default();
             let lines: Vec<&str> = text.lines().collect();
             let tail = &lines[lines.len().saturating_sub(LOG_LINES)..];
+            let copy = self
+                .tmp
+                .path()
+                .join(info.log.file_name().unwrap_or_default());
             // Best effort: the test fails anyway.
-            let _ = writeln!(stderr, "--- {}\n{}", info.log.display(), tail.join("\n"));
+            let _ = std::fs::write(&copy, &text);
+            let _ = writeln!(stderr, "--- {}\n{}", copy.display(), tail.join("\n"));
         }
         let _ = writeln!(stderr, "--- regency local\n{}", self.stderr());
     }
@@ -502,7 +511,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.show_logs();
+            self.keep_logs();
             self.tmp.disable_cleanup(true);
         }
         for pid in &self.frozen {
