@@ -74,12 +74,6 @@ class Dashboards(unittest.TestCase):
         self.assertEqual(len(alerts), len(rules))
         self.assertEqual({(problem.runbook, problem.severity) for problem in PROBLEMS}, alerts)
 
-    def test_queries_fit_into_a_url(self):
-        # The drill sends them with GET, every sign encoded, and its client takes 65,534 bytes.
-        for place, panel in self.panels():
-            for target in panel.get("targets", []):
-                self.assertLess(len(re.sub(r"[^A-Za-z0-9]", "%00", target["expr"])), 60_000, place)
-
     def test_ages_are_not_negative_when_clocks_differ(self):
         for place, panel in self.panels():
             for target in panel.get("targets", []):

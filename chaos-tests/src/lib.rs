@@ -9,14 +9,13 @@
 //! - [`operator`] runs commands; [`watcher`] records operator events; [`writes`] is a write load.
 //! - [`scheduler`] is a framework that records its events; [`ledger`] records the starts of tasks.
 //! - [`metrics`] parses the list of metrics; [`doc_commands`] runs the commands of documentation pages.
-//! - [`drill`] checks the monitoring against faults; [`mutant_patches`] adds mutants to a copy of the tree.
+//! - [`mutant_patches`] adds mutants to a copy of the tree.
 //! - [`threads`] stops single threads.
 
 pub mod binary;
 pub mod cluster;
 pub mod doc_commands;
 pub mod docker;
-pub mod drill;
 pub mod extra_masters;
 pub mod invariants;
 pub mod ledger;

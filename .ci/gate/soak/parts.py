@@ -259,13 +259,13 @@ def _systems(program: Program) -> list[Check]:
     manual = f".ci/apt dig bind9-dnsutils\n.ci/apt jq\n{run('manual')}"
     peers = "\n".join(run("clusters", case) for case in ("short", "access", "bad-input", "clients"))
     disaster = f".ci/postgresql\nchaos-tests/system/database/restore {program}"
-    drill = f"prometheus=$(.ci/prometheus)\nPATH=$prometheus:$PATH target/debug/drill --program {program} --speed 20"
+    owners = f"PICTURES={REPORTS}/dashboards {run('monitoring', 'owners')}"
     tests = f".ci/nginx\n{steps.NGINX_ON_PATH}\n{steps.TESTS} --locked"
     return [
         system("browser", "the web pages in Chromium", run("browser"), 240, browser),
         system("manual", "the example of each page prints what the page shows", manual, 600, root + conda),
         system("pipelines", "two stages through a failover", run("pipelines"), 60),
-        system("shipper", "rsyslog ships the output of tasks", run("monitoring"), 30, has.programs("apt-get")),
+        system("shipper", "rsyslog ships output", run("monitoring", "shipper"), 30, has.programs("apt-get")),
         system("peers", "access, bad input and clients of peer clusters", peers, 300, conda),
         system("overflow", "1,000 runs overflow to a peer through faults", run("clusters", "overflow 1000"), 600),
         system(
@@ -275,9 +275,8 @@ def _systems(program: Program) -> list[Check]:
         system("containers", "external volumes, and sidecars on a bridge", run("containers"), 420, root),
         system("database", "PostgreSQL in Docker keeps its rows on a volume", run("database"), 240, root),
         system("disaster", "PostgreSQL keeps every row through a restore", disaster, 240, root),
-        Check("systems/drill", "a real Prometheus shows each fault of a cluster", drill, 420, (DEBUG_BUILD,), root),
-        system("problems", "faults show in the status, the overview and alerts", run("problems"), 360, root),
-        system("owners", "Alertmanager tells the owners", run("monitoring", f"drill {REPORTS}/dashboards"), 1900, root),
+        system("drill", "faults show in status, dashboards and alerts", run("monitoring", "drill"), 1200, root),
+        system("owners", "Alertmanager tells the owners of faults", owners, 1900, root),
         _seeded("systems/tests", "the README's tests, with another seed for properties and crashes", tests, 600),
     ]
 

@@ -1,4 +1,4 @@
-"""A Prometheus with the configuration and the rules in grafana/, and the times of `drill --speed 10`."""
+"""A Prometheus with the configuration and the rules in grafana/, whose longer times are shortened."""
 
 import re
 import shutil

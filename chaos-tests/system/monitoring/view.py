@@ -1,4 +1,4 @@
-"""What an operator sees of a fault: status, overview, alert and runbook."""
+"""What an operator sees of a fault: status, overview, alert, panel and runbook."""
 
 import html
 import re
@@ -6,16 +6,22 @@ import time
 from dataclasses import dataclass, field
 from typing import Optional
 
+from fast_prometheus import RUNBOOKS, SPEED
 from harness import CHECKOUT, prometheus
 from harness.prometheus import Labels
 from harness.wait import eventually
-from monitoring import RUNBOOKS, SPEED
+from panels import Panel
 from problem_cluster import PROBLEM_SECONDS_MAX, ProblemCluster
 
 # As deploy/runbooks/README.md promises.
 ALERT_ENDS_WITHIN = 30
 # Other commands of runbooks ask systemd or chrony about the real machine.
 COMMANDS = ("regency", "docker", "nc")
+# As deploy/runbooks/README.md defines it for a cluster with TLS, but a refusal is a failure.
+CURL = (
+    "curl() { command curl --fail-with-body --proto-default https "
+    '--cacert "$REGENCY_TLS_CA" --cert "$REGENCY_TLS_CERT" --key "$REGENCY_TLS_KEY" "$@"; }'
+)
 
 
 @dataclass
@@ -33,7 +39,7 @@ class Problem:
 
     @property
     def alert_labels(self) -> Labels:
-        return self.labels or {"subject": self.subject}
+        return {"subject": self.subject} if self.labels is None else self.labels
 
     def explains(self, fired: Labels) -> bool:
         return (self.alert_labels | {"alertname": self.alert}).items() <= fired.items()
@@ -55,14 +61,14 @@ class View:
     began: float = field(default_factory=time.monotonic)
 
     def say(self, text: str) -> None:
-        print(f"{self.name:11} {time.monotonic() - self.began:4.0f} s  {text}\n", end="", flush=True)
+        print(f"{self.name:15} {time.monotonic() - self.began:4.0f} s  {text}\n", end="", flush=True)
 
     def fail(self, why: str) -> None:
         """Unlike after an assertion, the test goes on to the repair."""
         self.say(f"FAILED: {why}")
         self.has_failed = True
 
-    def expect(self, runbook: str, subject: str, words: str, labels: Optional[Labels] = None) -> Problem:
+    def expect(self, runbook: str, subject: str, words: str = "", labels: Optional[Labels] = None) -> Problem:
         self.expected.append(Problem(runbook, subject, words, labels))
         return self.expected[-1]
 
@@ -117,6 +123,41 @@ class View:
         self.say("looked: " + "; ".join(line for line, _ in commands))
         return output
 
+    def run_runbook(self, runbook: str, examples: Optional[dict[str, str]] = None, **variables: str) -> None:
+        """Runs all its blocks that can be run, each of which must end with the status that the runbook gives it."""
+        text = (CHECKOUT / f"deploy/runbooks/{runbook}.md").read_text()
+        for example, meant in (examples or {}).items():
+            text = text.replace(example, meant)
+        blocks = re.findall(r"(<!-- not run: .*\n)?(?:<!-- exits with (\d) -->\n)? *```sh\n((?s:.*?))```", text)
+        blocks = [(int(status or 0), block) for not_run, status, block in blocks if not not_run]
+        assert blocks, f"runbook {runbook} has nothing to run"
+        settings = [f"{name}={value}" for name, value in variables.items()]
+        for status, block in blocks:
+            self.cluster.run("env", *settings, "bash", "-euo", "pipefail", "-c", f"{CURL}\n{block}", status=status)
+        self.say(f"ran:    runbook {runbook}")
+
+    def alerts(
+        self,
+        problem: Problem,
+        panel: Panel,
+        examples: Optional[dict[str, str]] = None,
+        seconds: int = PROBLEM_SECONDS_MAX,
+        **variables: str,
+    ) -> None:
+        """The alert fires, the panel changes, and the runbook works."""
+        self.say(f"alert:  {problem.alert}: " + eventually(lambda: self.summary(problem), seconds))
+        panel.await_change()
+        self.say(f"panel:  {panel.title}")
+        self.run_runbook(problem.runbook, examples, **variables)
+
+    def alert_ends(self, problem: Problem, seconds: int = PROBLEM_SECONDS_MAX) -> None:
+        def has_no_alert() -> None:
+            alerts = prometheus.alerts(problem.alert, problem.alert_labels)
+            assert not alerts, f"it is repaired, but: {alerts}"
+
+        eventually(has_no_alert, seconds)
+        self.say(f"ended:  {problem.alert}")
+
     def is_over(self, problem: Problem) -> None:
         condition = " ".join(problem.section("Over when").split())
         assert f"`regency status` has no problem `{problem.runbook}`" in condition, f"not understood: {condition}"
@@ -125,10 +166,6 @@ class View:
             text = self.cluster.status()
             assert not re.search(rf"{problem.words}.* \[runbook {problem.runbook}\]", text), text
 
-        def has_no_alert() -> None:
-            alerts = prometheus.alerts(problem.alert, problem.alert_labels)
-            assert not alerts, f"the runbook says that it is over, but: {alerts}"
-
         def has_no_note() -> None:
             notes = self.notes(self.cluster.followers()[0])
             assert not any(re.search(problem.words, it) for it in notes), notes
@@ -136,6 +173,5 @@ class View:
         eventually(is_not_listed, 90)
         self.say(f"over:   no problem {problem.runbook}")
         delay = 300 // SPEED if "the alert ends five minutes later" in condition else 0
-        eventually(has_no_alert, ALERT_ENDS_WITHIN + delay)
+        self.alert_ends(problem, ALERT_ENDS_WITHIN + delay)
         eventually(has_no_note, 20)
-        self.say(f"ended:  {problem.alert}")

@@ -1,17 +1,14 @@
-"""Each fault: how it is made, what it must show, and the repair of its runbook."""
+"""Faults that `regency status` lists as problems: how each is made, what it must show, and its runbook's repair."""
 
 import json
 import os
 import re
 import signal
-from typing import Callable
 
 from harness import prometheus
 from harness.wait import eventually
 from problem_cluster import ADDRESSES, PROBLEM_SECONDS_MAX, SHIFTED, ProblemCluster
 from view import View
-
-Fault = Callable[[View], None]
 
 
 def apply(cluster: ProblemCluster, app: str, command: str, agent: str, *flags: str, **fields: object) -> None:
@@ -164,7 +161,3 @@ def clock(view: View) -> None:
     view.is_over(ahead)
     apply(cluster, "/clock", "sleep 3601", "a1.example")
     assert cluster.leader() == SHIFTED, "the leader changed"
-
-
-# The faults of a round do not disturb each other, and are made at the same time.
-ROUNDS: list[list[Fault]] = [[crash, flapping, certificate, docker], [link], [directory, clock]]
