@@ -275,7 +275,7 @@ def _systems(program: Program) -> list[Check]:
         system("containers", "external volumes, and sidecars on a bridge", run("containers"), 420, root),
         system("database", "PostgreSQL in Docker keeps its rows on a volume", run("database"), 240, root),
         system("disaster", "PostgreSQL keeps every row through a restore", disaster, 240, root),
-        system("drill", "faults show in status, dashboards and alerts", run("monitoring", "drill"), 1200, root),
+        system("drill", "faults show in status, dashboards and alerts", run("monitoring", "drill"), 1000, root),
         system("owners", "Alertmanager tells the owners of faults", owners, 1900, root),
         _seeded("systems/tests", "the README's tests, with another seed for properties and crashes", tests, 600),
     ]
@@ -286,15 +286,16 @@ def _upgrade(program: Program) -> list[Check]:
         command = f"{PLAIN_COMPILER} chaos-tests/support/released {version}"
         return Step(f"build/{version}", "the program of this release", command, 300)
 
-    def tests(name: str, description: str, version: str, module: str, seconds: int) -> Check:
+    def tests(name: str, description: str, version: str, filters: str, seconds: int) -> Check:
         command = f"REGENCY_RELEASED=$PWD/target/released/{version}/regency REGENCY_BINARY={program} "
-        command += cargo_test(f"--test end_to_end {module} -- --ignored --test-threads 1")
+        command += cargo_test(f"--test end_to_end -- {filters} --ignored --test-threads 1")
         return Check(f"upgrade/{name}", description, command, seconds, (DEBUG_BUILD, build(version)))
 
+    rolling = "released:: --skip stopped_masters::"
     both = Program(program.path, (*program.builds, build(PREVIOUS_RELEASE)))
     old = f"--old-program target/released/{PREVIOUS_RELEASE}/regency"
     return [
-        tests("tests", f"upgrades from {PREVIOUS_RELEASE} lose nothing", PREVIOUS_RELEASE, "released::", 240),
+        tests("tests", f"upgrades from {PREVIOUS_RELEASE} lose nothing", PREVIOUS_RELEASE, rolling, 240),
         _scenario("upgrade/rolling", both, f"upgrade {old} --for 3m", 240),
         _scenario("upgrade/mixed", both, f"kills {old} --old-masters 2 --for 2m", 150),
         tests("stopped", f"from {OLD_RELEASE}, with stopped masters", OLD_RELEASE, "stopped_masters::", 60),
