@@ -22,22 +22,15 @@ pub const FEATURE_LEVEL_FLOOR: u32 = 24;
 /// The level of a state without entries, where every log begins.
 pub const FEATURE_LEVEL_FIRST: u32 = 1;
 
-/// The level from which on apps and jobs store their application.
-pub const FEATURE_LEVEL_DELIVERY: u32 = 23;
-/// The level from which on the state has an audit trail and owners of ids.
-pub const FEATURE_LEVEL_ACCESS: u32 = 6;
-/// The level from which on the state has the abilities of agents.
-pub const FEATURE_LEVEL_ABILITIES: u32 = 5;
-
 // The levels at which a rule of `State::apply` has changed.
 
 /// From this level on, an update of a living instance is acknowledged when it is applied.
-pub const FEATURE_LEVEL_COMPRESSED_ENTRIES: u32 = 22;
+pub(crate) const FEATURE_LEVEL_IMPLICIT_ACKNOWLEDGEMENTS: u32 = 22;
 /// From this level on, an agent goes down for maintenance only when its instances and attempts have ended.
 pub(crate) const FEATURE_LEVEL_ROLLOUTS: u32 = 19;
 /// From this level on, a restored cluster keeps the tasks and reservations that only its agents know (*orphans*), and
 /// suspends the backup's orders that the agents contradict.
-pub const FEATURE_LEVEL_ORPHANS: u32 = 14;
+pub(crate) const FEATURE_LEVEL_ORPHANS: u32 = 14;
 /// From this level on, the store of documents is larger, and completed tasks have no payload.
 pub(crate) const FEATURE_LEVEL_SHARED_STORE: u32 = 13;
 /// From this level on, bounds grow with the cluster.

@@ -28,10 +28,7 @@ pub use changes::{Change, Difference, differences};
 pub use command::*;
 pub use effect::{CloseReason, Effect};
 pub use invariants::Violation;
-pub use level::{
-    FEATURE_LEVEL, FEATURE_LEVEL_ABILITIES, FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COMPRESSED_ENTRIES,
-    FEATURE_LEVEL_DELIVERY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FLOOR, FEATURE_LEVEL_ORPHANS,
-};
+pub use level::{FEATURE_LEVEL, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_FLOOR};
 pub use model::{MasterInfo, TermRecord};
 pub use outcome::{Outcome, Refusal, Verdict};
 pub use part::{DiffSide, Part};

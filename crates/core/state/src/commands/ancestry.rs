@@ -28,7 +28,7 @@ pub(crate) fn change_cluster(state: &mut State, command: ChangeCluster) -> Apply
     state.counters.generation += bounds::GENERATIONS_SKIPPED;
     // A hold suspends an order from the backup, such as a drain, until an operator releases it. Clusters at older
     // feature levels have no holds.
-    let allows_holds = state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS;
+    let allows_holds = state.feature_level() >= crate::level::FEATURE_LEVEL_ORPHANS;
     state.ancestors.push_back(Ancestor {
         cluster: command.from,
         index: command.index,

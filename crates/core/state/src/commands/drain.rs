@@ -321,7 +321,7 @@ pub(crate) fn forget(state: &mut State, command: &ForgetAgents) -> ApplyResult {
 /// Whether the record may be that of a backup, whose drain or maintenance the former cluster has ended since. Below
 /// `FEATURE_LEVEL_ORPHANS` a restored cluster takes such a record as current.
 fn may_be_stale_from_backup(state: &State, agent: &Agent) -> bool {
-    agent.awaits_inventory && state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS
+    agent.awaits_inventory && state.feature_level() >= crate::level::FEATURE_LEVEL_ORPHANS
 }
 
 /// Returns an agent that can be deactivated and reactivated.

@@ -25,7 +25,7 @@ use crate::command::{AcknowledgeUpdate, ApplyReports, ReportedUpdate, ResyncAgen
 use crate::commands::agent::{agent_with_epoch, mark_task_lost};
 use crate::commands::{outbox, task};
 use crate::effect::Effect;
-use crate::level::FEATURE_LEVEL_COMPRESSED_ENTRIES;
+use crate::level::FEATURE_LEVEL_IMPLICIT_ACKNOWLEDGEMENTS;
 use crate::model::{Agent, AgentCommand, StatusReason, Task, UnackedUpdate};
 use crate::outcome::Outcome;
 use crate::state::State;
@@ -177,7 +177,7 @@ pub(crate) fn apply_task_report(
 /// The engine of apps reads statuses from the state, so storing one delivers it. It acknowledges only the end of an
 /// instance, which removes the task, once it has recorded what it needs of that.
 fn needs_no_acknowledgement(state: &State, task: &Task, head: &ReportedUpdate) -> bool {
-    state.feature_level() >= FEATURE_LEVEL_COMPRESSED_ENTRIES
+    state.feature_level() >= FEATURE_LEVEL_IMPLICIT_ACKNOWLEDGEMENTS
         && task.key.framework.is_of_services()
         && !head.state.is_terminal()
 }

@@ -17,7 +17,7 @@ pub struct Ancestor {
     /// The count of framework numbers that the former cluster had issued, as far as this state knows. A framework with
     /// a higher number came later, and may subscribe here.
     pub n_frameworks: u64,
-    /// Whether the id changed at [`FEATURE_LEVEL_ORPHANS`](crate::FEATURE_LEVEL_ORPHANS) or above. Only then does a
+    /// Whether the id changed at `FEATURE_LEVEL_ORPHANS` or above. Only then does a
     /// leader place holds; reaching that level by a later upgrade places none.
     pub allows_holds: bool,
 }

@@ -32,7 +32,7 @@ fn a_report_is_applied_once() {
 
 #[test]
 fn only_an_update_of_a_living_instance_is_acknowledged_when_it_is_applied() {
-    let newest = FEATURE_LEVEL_COMPRESSED_ENTRIES;
+    let newest = FEATURE_LEVEL_IMPLICIT_ACKNOWLEDGEMENTS;
     for (framework, level, reported, is_acknowledged) in [
         ("regency-services-0", newest, TaskState::Running, true),
         ("regency-services-0", newest, TaskState::Failed, false),
