@@ -77,7 +77,7 @@ mod tests {
                     json!({"saved_ms": now.0 - hours * 3_600_000}),
                 )
                 .await;
-            assert_eq!(age(&fixture.state(), now).unwrap().as_secs(), hours * 3600);
+            assert_eq!(age(&fixture.state(), now).as_secs(), hours * 3600);
             let problems = fixture.ok("GET /regency/problems", Value::Null).await;
             assert_eq!(
                 problems.to_string().contains("backup-old"),
