@@ -4,7 +4,7 @@
 //! new ledger its first order.
 
 use imbl::Vector;
-use regency_types::{TaskState, WallTime};
+use regency_types::{Generation, TaskState, WallTime};
 
 use crate::Instance;
 use crate::instance::instance_id_of_task;
@@ -14,6 +14,8 @@ struct LastUse {
     instance: String,
     /// The time at which its last task crashed, if it did.
     crashed: Option<WallTime>,
+    /// The launch of that task, if a restored backup lacked it.
+    adopted: Option<Generation>,
 }
 
 /// The instances of an app, from the least to the most recent use of their volumes. An app that was scaled down has
@@ -31,6 +33,7 @@ impl VolumeUse {
         let last_use = LastUse {
             instance: instance.to_owned(),
             crashed: ended.has_crashed().then(|| ended.ended_at()),
+            adopted: ended.task.is_adopted().then_some(ended.task.generation),
         };
         self.0.insert(position, last_use);
     }
@@ -52,6 +55,12 @@ impl VolumeUse {
             .rev()
             .take_while(|other| other.crashed.is_some_and(|at| kill_period.contains(&at)))
             .count()
+    }
+
+    /// The launch of the last task of an instance, if that was launched after a restored backup and has crashed.
+    pub(crate) fn crashed_adoption(&self, instance: &str) -> Option<Generation> {
+        let last_use = self.0.iter().find(|it| it.instance == instance)?;
+        last_use.crashed.and(last_use.adopted)
     }
 
     /// The position of an instance, which is greater for a later use. `None` if no remembered task of it has ended.

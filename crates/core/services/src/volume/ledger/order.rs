@@ -37,8 +37,12 @@ impl Service {
         self.append_unlisted(ledger, owned_volumes, &occupant_ids, n_wanted);
         self.record_unused(ledger, n_listed);
         ledger.forget_recovered_losses(owned_volumes, &occupant_ids);
-        // The volume of an abandoned or dropped launch is listed like any other, but must not move to the front.
-        occupants.retain(|it| !self.is_abandoned_launch(it) && it.task.state != TaskState::Dropped);
+        // These volumes are listed like any other, but must not move to the front.
+        occupants.retain(|it| {
+            !self.is_abandoned_launch(it)
+                && it.task.state != TaskState::Dropped
+                && !self.is_outlived_since_backup(it, ledger, n_wanted)
+        });
         ledger.order_by_use(&occupants, n_wanted);
     }
 
@@ -113,8 +117,9 @@ impl Service {
         )
     }
 
-    /// Whether the volume of an instance must not take the place of one that has the app's data: its configuration
-    /// was rolled back, or was replaced before the instance served, or had added the volume and never became stable.
+    /// Whether the volume of an instance must not take the place of one that has the app's data. That is so if its
+    /// configuration was replaced before the instance served, or had added the volume and then was rolled back or never
+    /// became stable.
     fn is_abandoned_launch(&self, instance: &Instance) -> bool {
         let awaits_first_check = instance.labels.has_health_check && instance.healthy.is_none();
         let is_starting = match instance.task.state {
@@ -124,19 +129,56 @@ impl Service {
             TaskState::Running => awaits_first_check && !instance.task.status.is_empty(),
             _ => false,
         };
+        let config = instance.labels.config;
+        let Some(newest) = self.definition().filter(|it| it.config != config) else {
+            return false;
+        };
         // After a restore, an instance may run a version that the backup lacks. Its configuration then differs from the
         // current one without having been replaced by it.
-        let is_version_in_history = self.version(instance.version()).is_some();
-        let config = instance.labels.config;
-        let n_stable = self.rollout.stable.map_or(0, |it| it.instances as usize);
-        let mut of_stable = self.ledger.volumes.iter().take(n_stable);
-        let has_added_volume = self.is_other_than_stable(config)
-            && !of_stable.any(|it| it.instance == instance_id_of_task(instance.id()));
-        let is_unproven = is_starting || has_added_volume;
+        if self.version(instance.version()).is_none() {
+            return false;
+        }
+        let is_among_first = |n_volumes: u32| {
+            let mut first = self.ledger.volumes.iter().take(n_volumes as usize);
+            first.any(|it| it.instance == instance_id_of_task(instance.id()))
+        };
         // A configuration that is older than the instance has returned.
-        let is_abandoned =
-            |newest: Version| config != newest && (instance.version() > newest || is_unproven);
-        is_version_in_history && self.definition().is_some_and(|it| is_abandoned(it.config))
+        let is_rolled_back = instance.version() > newest.config;
+        if is_rolled_back {
+            let mut earlier = self.versions().filter(|it| it.version < instance.version());
+            let returned = earlier.find(|it| it.config == newest.config);
+            let had_volume = returned.is_some_and(|it| is_among_first(it.app.instances));
+            return !(had_volume && instance.is_serving());
+        }
+        let has_added_volume = self
+            .established_config()
+            .is_some_and(|(established, count)| established != config && !is_among_first(count));
+        is_starting || has_added_volume
+    }
+
+    /// The configuration whose volumes have the app's data, and its number of instances. That is the stable one, or
+    /// the first while none has become stable.
+    fn established_config(&self) -> Option<(Version, u32)> {
+        if let Some(stable) = self.rollout.stable {
+            return Some((self.version(stable.version)?.config, stable.instances));
+        }
+        let first = self.versions().last()?.config;
+        let scaled = self.versions().find(|it| it.config == first)?;
+        Some((first, scaled.app.instances))
+    }
+
+    /// Whether an instance of a restored backup is reported as ended, while one of the first `n_wanted` volumes was
+    /// still in use after that backup. The instance may have ended long before, so its volume must not take that place.
+    fn is_outlived_since_backup(
+        &self,
+        instance: &Instance,
+        ledger: &VolumeLedger,
+        n_wanted: usize,
+    ) -> bool {
+        let task = &instance.task;
+        let first = ledger.volumes.iter().take(n_wanted);
+        let mut launches = first.filter_map(|it| self.use_order.crashed_adoption(&it.instance));
+        task.is_terminal() && !task.is_adopted() && launches.any(|it| it > task.generation)
     }
 }
 
