@@ -8,7 +8,7 @@ use regency_workload::Call;
 
 use super::{Checker, Event, Order, launches, require};
 use crate::CheckResult;
-use crate::simulation::definitions::AppName;
+use crate::simulation::definitions::{AppName, AppSpec};
 use crate::simulation::machine::{Process, volume_ids};
 use crate::simulation::world::World;
 
@@ -171,10 +171,9 @@ impl DataChecker {
         }) && world
             .wanted(AppName::Db)
             .is_some_and(|it| it.instances == users.len());
-        let Some(release) = users
-            .first()
-            .and_then(|(_, it)| it.app())
-            .map(|it| it.release)
+        let Some(AppSpec {
+            release, instances, ..
+        }) = users.first().and_then(|(_, it)| it.app())
         else {
             return;
         };
@@ -185,7 +184,8 @@ impl DataChecker {
         let is_in_force = world
             .version_in_force(AppName::Db)
             .is_some_and(|it| it.release == release);
-        let was_whole = self.by_release.contains_key(&release) || self.by_release.is_empty();
+        let was_whole = self.by_release.contains_key(&release)
+            || (self.by_release.is_empty() && instances == users.len());
         if is_complete && (is_wanted || (is_in_force && was_whole)) {
             let volumes = users
                 .iter()

@@ -68,11 +68,11 @@ impl GuaranteeChecker {
             *waiting.entry(job.pool.unwrap()).or_default() += job.n_tasks - run.launches;
         }
         for pool in &self.pools {
-            let used = world
-                .processes()
-                .filter(|(_, it)| it.role == pool.name)
-                .count() as u64;
-            let wanted = used + waiting.get(pool.name).unwrap_or(&0);
+            let processes = || world.processes().filter(|(_, it)| it.role == pool.name);
+            let used = processes().count() as u64;
+            // A victim and the task that waits for its cpu do not want two.
+            let staying = processes().filter(|(_, it)| it.signalled.is_none());
+            let wanted = staying.count() as u64 + waiting.get(pool.name).unwrap_or(&0);
             for cpu in 0..pool.guarantee {
                 let last_met = self.last_met.entry((pool.name, cpu)).or_insert(world.wall);
                 match (used..wanted).contains(&cpu) {

@@ -68,13 +68,13 @@ impl Checker for KeptRoomChecker {
     }
 }
 
-/// The canaries of a replaced version are stopped at the next gate, and have no successors.
+/// At a gate only the instances of the old version have successors. The canaries of a replaced version have none, nor
+/// has what is left of a deleted app with the same id.
 fn n_wanted_at_gate(world: &World, name: AppName) -> usize {
-    let old = world
-        .gate(name)
-        .filter(|_| !world.is_at_canary(name))
-        .and_then(|_| world.old_version(name));
-    old.map_or(usize::MAX, |it| it.instances)
+    if world.gate(name).is_none() || world.is_at_canary(name) {
+        return usize::MAX;
+    }
+    world.old_version(name).map_or(0, |it| it.instances)
 }
 
 fn n_running(world: &World, name: AppName) -> usize {
