@@ -8,12 +8,14 @@
 
 use std::num::NonZeroUsize;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
+use clap::builder::ArgPredicate;
 use regency_mutants::{Mutant, Suite};
-use regency_scripted::simulation::{Campaign, Profile, hunt, trace};
+use regency_scripted::simulation::{Campaign, FailedSeed, Profile, hunt, trace};
 use regency_testkit::CampaignProgress;
 
 #[global_allocator]
@@ -29,8 +31,15 @@ struct Flags {
     #[arg(long, default_value_t = 0)]
     from: u64,
     /// Number of histories, one per seed.
-    #[arg(long, default_value_t = 1_000)]
+    #[arg(
+        long,
+        default_value_t = 1_000,
+        default_value_if("seconds", ArgPredicate::IsPresent, "100000000")
+    )]
     count: u64,
+    /// Begin no further history after this time. `--count` then has the default 100,000,000.
+    #[arg(long, conflicts_with_all = ["trace", "mutants"])]
+    seconds: Option<u64>,
     /// Number of histories to run in parallel.
     #[arg(long, default_value = "2")]
     threads: NonZeroUsize,
@@ -40,6 +49,9 @@ struct Flags {
     /// Print the whole history of the first seed.
     #[arg(long)]
     trace: bool,
+    /// Print the histories of the steps in a file that has the form of `failed-seeds.txt`.
+    #[arg(long, value_name = "FILE", exclusive = true)]
+    replay: Option<PathBuf>,
     /// Hunt each defect of this suite with those seeds. Only in the copy of the tree that `mutants/run` builds.
     #[arg(long, conflicts_with = "trace")]
     mutants: bool,
@@ -65,8 +77,33 @@ fn hunt_all(seeds: &Range<u64>) -> ExitCode {
     ExitCode::from(u8::from(n_found < mutants.len()))
 }
 
+fn replay(path: &Path) -> ExitCode {
+    let read = std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let failed_seeds = match read.and_then(|text| FailedSeed::parse_all(text.leak())) {
+        Ok(failed_seeds) => failed_seeds,
+        Err(error) => {
+            eprintln!("{}: {error}", path.display());
+            return ExitCode::FAILURE;
+        }
+    };
+    let mut n_broken = 0;
+    for failed in &failed_seeds {
+        let (trace, violations) = failed.replay();
+        println!("{trace}\n");
+        n_broken += usize::from(!violations.is_empty());
+    }
+    println!(
+        "{n_broken} of {} histories break a rule",
+        failed_seeds.len()
+    );
+    ExitCode::from(u8::from(n_broken > 0))
+}
+
 fn main() -> ExitCode {
     let flags = Flags::parse();
+    if let Some(path) = &flags.replay {
+        return replay(path);
+    }
     if flags.trace {
         println!("{}", trace(flags.profile, flags.from));
         return ExitCode::SUCCESS;
@@ -76,6 +113,8 @@ fn main() -> ExitCode {
     if flags.mutants {
         return hunt_all(&seeds);
     }
+    let limit = flags.seconds.map_or(Duration::MAX, Duration::from_secs);
+    let seeds = seeds.take_while(|_| began.elapsed() < limit);
     let progress = CampaignProgress::new(flags.count, "histories", began);
     let campaign = Campaign::run_parallel(flags.profile, seeds, flags.threads, |campaign| {
         if let Some(progress_line) = progress.advance(Instant::now()) {
@@ -93,8 +132,10 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     println!(
-        "{} histories in {seconds:.1} s; no rule was broken",
-        flags.count
+        "{} histories of {} from seed {} in {seconds:.1} s; no rule was broken",
+        campaign.n_histories(),
+        flags.profile,
+        flags.from
     );
     ExitCode::SUCCESS
 }

@@ -3,6 +3,7 @@
 use regency_jobs::request::AppJobs;
 use regency_services::view::bodies::RolloutGate;
 use regency_services::{Service, before_deploy};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::definitions::{AppName, AppSpec, Footprint, JobKind, JobSpec};
@@ -16,7 +17,7 @@ pub(super) const MIGRATION_RELEASE: u64 = 1_000_000;
 const PROMOTION_SECONDS: u64 = 40;
 
 /// The fields of a whole application in one version of an app.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ApplicationFields {
     pub(super) migration: Option<Migration>,
     /// 0 without a canary.
@@ -29,7 +30,7 @@ pub(super) struct ApplicationFields {
 }
 
 /// The command of `beforeDeploy`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Migration {
     pub(super) seconds: u64,
     pub(super) succeeds: bool,

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::ops::Range;
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
 use std::{iter, thread};
 
 use super::coverage::Coverage;
+use super::failed_seeds::{self, FailedSeed};
 use super::profile::Profile;
 use super::step::Step;
 use super::world::Outcome;
@@ -36,7 +37,7 @@ impl Campaign {
     #[must_use]
     pub fn run_parallel(
         profile: Profile,
-        seeds: Range<u64>,
+        seeds: impl Iterator<Item = u64> + Send,
         n_threads: NonZeroUsize,
         mut on_progress: impl FnMut(&Self),
     ) -> Self {
@@ -47,11 +48,12 @@ impl Campaign {
             failing_seeds: BTreeMap::new(),
         };
         let (sender, outcomes) = mpsc::sync_channel(n_threads.get());
+        let seeds = Mutex::new(seeds);
+        let next_seed = || seeds.lock().expect("the seeds do not panic").next();
         thread::scope(|scope| {
-            for (index, sender) in iter::repeat_n(sender, n_threads.get()).enumerate() {
-                let thread_seeds = seeds.clone().skip(index).step_by(n_threads.get());
+            for sender in iter::repeat_n(sender, n_threads.get()) {
                 scope.spawn(move || {
-                    for seed in thread_seeds {
+                    while let Some(seed) = next_seed() {
                         let steps = generator::steps(profile, seed);
                         let outcome = history::run(profile, seed, &steps, false);
                         sender
@@ -84,6 +86,12 @@ impl Campaign {
         self.failing_seeds
             .iter()
             .map(|(rule, seeds)| describe_broken_rule(rule, seeds))
+    }
+
+    /// The number of histories that have ended.
+    #[must_use]
+    pub const fn n_histories(&self) -> u64 {
+        self.n_histories
     }
 
     /// The situations that the histories have reached.
@@ -152,11 +160,18 @@ fn explain(profile: Profile, seed: u64, rule: &str) -> String {
     if let Some(last) = lines.iter().position(|it| it.contains(&marker)) {
         lines.truncate(last + 1);
     }
+    let failed = FailedSeed {
+        profile,
+        seed,
+        steps: needed,
+    };
     format!(
-        "again: cargo run -p regency-scripted -- --profile {profile} --from {seed} --count 1\n{} of its {} steps are enough:\n{}",
-        needed.len(),
+        "again: cargo run -p regency-scripted -- --profile {profile} --from {seed} --count 1\n{} of its {} steps are enough:\n{}\n\n\
+         With the mend, add these lines to {}, and name the cause in the first:\n\n# {rule}\n{failed}",
+        failed.steps.len(),
         steps.len(),
-        lines.join("\n")
+        lines.join("\n"),
+        failed_seeds::PATH,
     )
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::LazyLock;
 
 use regency_services::{PathId, before_deploy};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::applications::ApplicationFields;
@@ -34,7 +35,7 @@ pub(super) const SHARED_POOLS: [&str; 3] = [POOLS[0], POOLS[1], OUTSIDE_POOL];
 pub(super) const APP_POOL: &str = "shop";
 
 /// An app. Its name decides the properties that no version changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum AppName {
     Web,
     /// It has `autoscale`.
@@ -82,7 +83,7 @@ impl fmt::Display for AppName {
 }
 
 /// The behaviour of an app's program.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Program {
     Serves,
     Crashes,
@@ -90,7 +91,7 @@ pub(super) enum Program {
 }
 
 /// What a task takes beside cpus.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Footprint {
     pub(super) mem: i64,
     /// The time that it needs from SIGTERM to its end.
@@ -113,7 +114,7 @@ impl Footprint {
 }
 
 /// One version of an app.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AppSpec {
     pub(super) name: AppName,
     /// Its command, which is unique in a history.
@@ -258,7 +259,7 @@ impl fmt::Display for AppSpec {
 }
 
 /// The shape of a job, which is also its name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum JobKind {
     Array,
     Gang,
@@ -294,7 +295,7 @@ impl JobKind {
 }
 
 /// One version of a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JobSpec {
     pub(super) kind: JobKind,
     /// Its command, which is unique in a history.
@@ -369,7 +370,7 @@ impl JobSpec {
 }
 
 /// A job that may have dependencies or a schedule.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct WorkflowJob {
     pub(super) spec: JobSpec,
     /// The id of each, with its condition.
@@ -394,7 +395,7 @@ impl WorkflowJob {
 }
 
 /// Credits for one cpu and one hour.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Bid {
     pub(super) base: u64,
     /// The part that the control of the history lacks.
@@ -408,7 +409,7 @@ impl Bid {
 }
 
 /// The settings of a pool. Amounts are cpus.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct PoolSpec {
     pub(super) name: &'static str,
     pub(super) guarantee: u64,

@@ -11,6 +11,7 @@
 //! | `federation` | three such clusters as peers, the links between them, and their rules |
 //! | `reports` | the product's reasons for waiting work |
 //! | `checkers`, `comparison`, `coverage`, `campaign`, `mutants` | the rules, the situations that must occur, many histories, and the defects that they must find |
+//! | `failed_seeds` | the histories that once broke a rule |
 
 mod agent;
 mod applications;
@@ -21,6 +22,7 @@ mod comparison;
 mod coverage;
 mod definitions;
 mod duties;
+mod failed_seeds;
 mod federation;
 mod generator;
 mod history;
@@ -43,5 +45,6 @@ mod world;
 
 pub use campaign::{Campaign, trace};
 pub use coverage::Coverage;
+pub use failed_seeds::FailedSeed;
 pub use mutants::hunt;
 pub use profile::Profile;

@@ -1,12 +1,14 @@
 //! The steps of a history. Each is valid in any state, so that shrinking may remove any other. Machines, processes and
-//! volumes are chosen by a number, modulo those that exist.
+//! volumes are chosen by a number, modulo those that exist. `failed-seeds.txt` holds steps as JSON, so a new field needs
+//! `#[serde(default)]`.
 
 use regency_workload::restore::DrainRelease;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::definitions::{AppName, AppSpec, JobKind, JobSpec, PoolSpec, WorkflowJob};
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Step {
     /// So many seconds pass.
     Wait(u64),
@@ -28,7 +30,8 @@ pub(super) enum Step {
 }
 
 /// Runs are chosen by a number too.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(super) enum PeerStep {
     Local(Box<Step>),
     /// A job with these clusters, and so many runs of it.
@@ -43,7 +46,7 @@ pub(super) enum PeerStep {
 }
 
 /// The fate of the requests from one cluster to another.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum LinkState {
     #[default]
     Healthy,
@@ -57,7 +60,8 @@ pub(super) enum LinkState {
     },
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(super) enum AppStep {
     Apply(Vec<AppSpec>),
     /// The apps that it omits are deleted.
@@ -78,7 +82,8 @@ pub(super) enum AppStep {
     DestroyVolume(usize),
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(super) enum JobStep {
     /// Without a schedule it is also started.
     Apply(JobSpec),
@@ -92,7 +97,8 @@ pub(super) enum JobStep {
 }
 
 /// Each but the first has the id of a job.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(super) enum WorkflowStep {
     Define(Vec<WorkflowJob>),
     Start(String),
@@ -103,7 +109,7 @@ pub(super) enum WorkflowStep {
     Flood(String),
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) enum ScheduleStep {
     Pause,
     Resume,
@@ -111,7 +117,7 @@ pub(super) enum ScheduleStep {
     Backfill(u64),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MachineStep {
     CutOff,
     PowerOff,
@@ -131,7 +137,8 @@ pub(super) enum MachineStep {
     StartMaintenance,
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub(super) enum ClusterStep {
     AddAgent,
     SetGroup {
@@ -164,11 +171,18 @@ pub(super) enum ClusterStep {
     Backup,
     /// One of the backups, counted from the newest.
     Restore(usize),
-    Release(DrainRelease),
+    Release(#[serde(with = "SavedDrainRelease")] DrainRelease),
     /// The operator names the listed orphans among runs and machines.
     RemoveOrphans,
     /// Masters with empty disks run for a while with the same machine program.
     EmptyMasters,
     /// The same with a restored copy that no agent knows.
     InspectBackup,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "DrainRelease")]
+enum SavedDrainRelease {
+    Resume,
+    Discard,
 }
