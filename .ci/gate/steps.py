@@ -122,12 +122,11 @@ def _warnings() -> Step:
         "{",
         # Cargo repeats the warnings of what it has built.
         *(f"{build} --message-format json" for build in TEST_BUILDS),
-        # Alone, because `--workspace` would add the features of tests.
-        "RUSTC_WORKSPACE_WRAPPER= cargo check --locked -p regency --message-format json",
         "} | python3 -B .ci/gate/diagnostics.py",
+        ".ci/features",
         f"{CACHE} save",
     )
-    return Step("warnings", "none from clippy, and none with the features that ship", command, 240, ("build",))
+    return Step("warnings", "none from clippy; tests add no feature to the program", command, 60, ("build",))
 
 
 def _simulations() -> Step:

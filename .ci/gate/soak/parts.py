@@ -51,7 +51,7 @@ WORKLOADS_BUILD = Step(
 )
 RELEASE_BUILD = Step(
     "build/release",
-    "the program with the features that ship, optimized",
+    "the program, optimized",
     f"{PLAIN_COMPILER} cargo build --locked --release -p regency",
     1500,
 )
