@@ -22,7 +22,8 @@ fn restored_and_lost(seed: u64) -> (State, State) {
     let mut state = State::default();
     let mut rng = Rng::new(seed);
     let [mut restored, lost] = [(); 2].map(|()| {
-        for _ in 0..=rng.below(200) {
+        // The first two entries may be needed to raise the feature level and begin a term.
+        for _ in 0..2 + rng.below(200) {
             let proposal = workload.next(&state);
             workload.applied(&proposal, &state.apply(&proposal));
         }
