@@ -133,6 +133,9 @@ def jobs(session: Session) -> None:
     session.command("job run broken --json", fails=True)
     session.command("job retry broken --json", fails=True)
     session.command("job run slow --json", fails=True)
+    # The masters fetch the stderr of a failed run after its end, so only the later reads are sure to have it.
+    for found in session.seen.values():
+        found.discard(".runs[].attempts[].stderr string")
     session.command("job run large --detach --json")
     session.request("POST /v1/jobs/long/runs")
     session.names["run"] = session.await_run("long", "running")["id"]
