@@ -78,6 +78,7 @@ impl SimulatedAgent {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             faults: None,
             follows_ping_schedule: true,
+            stores_reservations: true,
             ..rpc::Attach::default()
         };
         Self {
@@ -196,7 +197,7 @@ impl SimulatedAgent {
                 self.tasks.committed(committed.report_seq);
                 None
             }
-            ToAgent::DrainNotice(_) => None,
+            ToAgent::DrainNotice(_) | ToAgent::Reservations(_) => None,
             other => bail!("a simulated agent cannot go on after {other:?}"),
         };
         self.pings = timeout.map(|timeout| (timeout, Instant::now()));
