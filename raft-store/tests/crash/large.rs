@@ -11,10 +11,11 @@ const LARGE: usize = 2;
 const TIMES: [u64; 4] = [100, 300, 600, 60_000];
 
 /// A failpoint that every sync passes, and its delay in milliseconds. A large entry needs more than a hundred syncs
-/// with sled, and one with segments: either way it takes longer than a leader may go without responses.
+/// with sled, and one with segments: either way it takes longer than a leader may go without responses. With sled
+/// it also takes longer than a new leader waits for progress.
 fn slow_sync_failpoint(engine: &str) -> (&'static str, u64) {
     match engine {
-        "sled" => ("sled.sync.flushed", 10),
+        "sled" => ("sled.sync.flushed", 25),
         _ => ("segment.append.written", 700),
     }
 }
