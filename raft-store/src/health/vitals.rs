@@ -141,6 +141,11 @@ impl Vitals {
         observed.min(self.disk.busy_for())
     }
 
+    /// Returns a value that changes with each part of a log write that is done; `None` while no write is in progress.
+    pub(crate) fn disk_mark(&self) -> Option<u64> {
+        Some(self.disk.mark()).filter(|mark| *mark != 0)
+    }
+
     /// Returns the time since the core last responded.
     pub(crate) fn core_age(&self, now: Duration) -> Duration {
         now.saturating_sub(Duration::from_micros(self.core_mark()))

@@ -1,8 +1,8 @@
 //! The follower's side of the append stream: receives entries and heartbeats, and responds in order.
 //!
 //! Two futures serve a stream concurrently: `decode` checks each request and queues it for the Raft core, and `respond`
-//! sends the core's results back. While a large request is still arriving, the follower also sends *receipts*:
-//! responses without a result, which keep the leader from timing out.
+//! sends the core's results back. While a large request is still arriving, or is being stored in parts, the follower
+//! also sends *receipts*: responses without a result, which keep the leader from timing out or giving way.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -14,6 +14,7 @@ use regency_rpc::Arrivals;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_tls::Transport;
 use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -66,6 +67,9 @@ impl RaftService {
         let respond = self.respond_in_order(raft, queued_requests, responses);
         tokio::pin!(decode, respond);
         let mut decoding = true;
+        let mut disk_checks = tokio::time::interval(RECEIPT_INTERVAL);
+        disk_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut last_mark = None;
         loop {
             tokio::select! {
                 // After the leader has closed its side, the requests already received still get responses.
@@ -74,6 +78,13 @@ impl RaftService {
                     outcome?;
                 }
                 outcome = &mut respond => return outcome,
+                _ = disk_checks.tick() => {
+                    let mark = self.vitals.disk_mark();
+                    if last_mark.zip(mark).is_some_and(|(last, now)| last != now) {
+                        self.send_receipt(responses);
+                    }
+                    last_mark = mark;
+                }
             }
         }
     }
@@ -120,8 +131,7 @@ impl RaftService {
                 let is_storing = self.vitals.disk_stall() <= self.timing.disk_stall_max();
                 if is_storing && last_receipt.elapsed() >= RECEIPT_INTERVAL {
                     last_receipt = Instant::now();
-                    // A full queue needs no receipt: the queued responses reach the leader instead.
-                    let _ = responses.try_send(Ok(self.receipt()));
+                    self.send_receipt(responses);
                 }
             };
             match arrivals
@@ -171,12 +181,13 @@ impl RaftService {
         convert::append_from_proto(message).map_err(|e| malformed(&e))
     }
 
-    /// Tells the leader that a request is still arriving, so that a slow link does not time out.
-    fn receipt(&self) -> proto::AppendResponse {
-        proto::AppendResponse {
+    /// Tells the leader that a request makes progress, on a slow link or a slow disk.
+    fn send_receipt(&self, responses: &ResponseSender) {
+        // A full queue needs no receipt: the queued responses reach the leader instead.
+        let _ = responses.try_send(Ok(proto::AppendResponse {
             timing_level: self.timing.level(),
             result: Some(proto::append_response::Result::Receipt(proto::Blank {})),
-        }
+        }));
     }
 
     /// Sends a response; returns `false` if the receiver is gone.
