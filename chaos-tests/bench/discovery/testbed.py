@@ -19,8 +19,6 @@ HOSTS = {f"m{node}": Host(ip, ip) for node, ip in enumerate(MASTER_IPS, 1)} | AG
 DNS_PORT = 8053
 DISCOVERY = f"{LOOPBACK}:8123"
 PATIENCE = 45
-# That of discovery.
-FEATURE_LEVEL = 16
 SLEEPER = {"cmd": "exec sleep 3600", "cpus": 0.1, "mem": 32}
 
 
@@ -84,7 +82,7 @@ class Testbed(Cluster):
         eventually(lambda: get(DISCOVERY, "/health"), PATIENCE)
 
     def leader_address(self) -> str:
-        return self.addresses[self.leader(FEATURE_LEVEL)]
+        return self.addresses[self.leader()]
 
     def deploy(self, apps: dict[str, Json]) -> None:
         with connect(self.leader_address()) as connection:

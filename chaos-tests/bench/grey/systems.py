@@ -117,7 +117,7 @@ class System(TlsCluster, ABC):
     def term(self) -> int:
         return max(it.term for it in until("a member answers", self.statuses).values())
 
-    def leader(self, level: int = 0) -> int:
+    def leader(self) -> int:
         """That of the highest term: one that is cut off may not know of its successor."""
 
         def find() -> int | None:

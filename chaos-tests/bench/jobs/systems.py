@@ -19,7 +19,6 @@ PATIENCE_SECONDS = 300
 POLL_SECONDS = 0.05
 REMOVALS_PER_REFUSAL = 20
 TASK_MEMORY_MIB = 32
-JOBS_FEATURE_LEVEL = 8
 
 
 @dataclass(frozen=True)
@@ -110,5 +109,5 @@ def regency(program: str, shape: Shape, directory: Path, *master_flags: str) -> 
         *(f"--master-flag={it}" for it in master_flags),
     ]
     with LocalCluster(program, *flags, TMPDIR=str(directory)) as cluster:
-        master = cluster.leader(JOBS_FEATURE_LEVEL)
+        master = cluster.leader()
         yield System(master["http"], master["pid"])

@@ -17,12 +17,11 @@ from harness.workspace import workspace
 PREFIXES = ["/service/marathon", "/service/metronome", "/mesos", "//mesos//service/marathon/"]
 # Those that /openapi.json leaves out.
 MESOS_PATHS = ["/master/state.json", "/api/v1", "/api/v1/scheduler", "/teardown", "/flags", "/metrics"]
-TOKENS_LEVEL = 12
 
 
 def issue_token(cluster: LocalCluster, principal: str) -> str:
     body = {"principal": principal, "ttl_seconds": 3600}
-    return cluster.client(cluster.leader(TOKENS_LEVEL)).call("POST", "/regency/tokens", body)["token"]
+    return cluster.client(cluster.leader()).call("POST", "/regency/tokens", body)["token"]
 
 
 def the_command_line_lists_apps_tasks_and_jobs(cluster: LocalCluster, directory: Path) -> None:

@@ -16,7 +16,7 @@ def url(master):
 
 class Scene:
     def __init__(self, cluster):
-        cluster.leader(level=6)
+        cluster.leader()
         self.cluster = cluster
         self.dir = Path(cluster.dir)
         self.client = MarathonClient(self.servers(), timeout=PATIENCE_SECONDS)

@@ -14,8 +14,6 @@ from harness.wait import PATIENCE_SECONDS, until
 from metronome import MetronomeClient, MetronomeHttpError, NotFoundError
 from metronome.models import JobRun, JobSpec, ScheduleSpec
 
-# That of transactions, which jobs need.
-FEATURE_LEVEL = 8
 SMALL = {"cpus": 0.1, "mem": 32, "disk": 0}
 
 raises = unittest.TestCase().assertRaises
@@ -23,7 +21,7 @@ raises = unittest.TestCase().assertRaises
 
 class Scene:
     def __init__(self, cluster: LocalCluster) -> None:
-        cluster.leader(level=FEATURE_LEVEL)
+        cluster.leader()
         self.cluster = cluster
         self.dir = Path(cluster.dir)
         # The first server forwards each call to the leader.

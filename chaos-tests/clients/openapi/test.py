@@ -22,7 +22,6 @@ from examples import replay
 from harness.local_cluster import LocalCluster
 from harness.wait import until
 
-FEATURE_LEVEL = 18
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 
 
@@ -92,7 +91,6 @@ def populate(cluster: LocalCluster, url: str, session: requests.Session) -> dict
 def main() -> None:
     examples = int(sys.argv[2]) if len(sys.argv) > 2 else 3
     with LocalCluster(sys.argv[1], "--tls", "--masters=1", "--agents=1", "--timing=wan") as cluster:
-        cluster.leader(level=FEATURE_LEVEL)
         master, token = cluster.leader(), Path(cluster.tls_file("admin.token")).read_text().strip()
         url, session = f"https://{master['http']}", requests.Session()
         session.trust_env, session.verify = False, cluster.tls_file("ca.pem")

@@ -270,7 +270,7 @@ class CarefulScheduler(object):
 def custom_executors(cluster, ledger):
     """Scheduler and executor on pymesos: three leaders and an agent die while tasks run, and neither
     the scheduler's process nor its driver is another one in the end."""
-    cluster.leader(level=2)
+    cluster.leader()
     url = cluster.zk_url()
     check(url.count(',') == len(cluster.masters) - 1 == 2, 'not three facades: %s' % url)
     with CarefulScheduler(url, N_EXECUTOR_TASKS, ledger) as scheduler:

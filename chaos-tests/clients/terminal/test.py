@@ -13,12 +13,11 @@ import task_commands
 from harness.local_cluster import LocalCluster
 from operator_shell import Shell
 
-FEATURE_LEVEL = 15
 MASTER_FLAGS = ["--agent-certificate-validity=30s", "--ui=full"]
 FLAGS = ["--tls", "--timing=wan", "--agents=1", *(f"--master-flag={it}" for it in MASTER_FLAGS)]
 
 with tempfile.TemporaryDirectory() as directory, LocalCluster(sys.argv[1], *FLAGS) as cluster:
-    cluster.leader(level=FEATURE_LEVEL)
+    cluster.leader()
     shell = Shell(sys.argv[1], cluster, Path(directory))
     for scenario in [*task_commands.SCENARIOS, *credential_commands.SCENARIOS]:
         began = time.time()

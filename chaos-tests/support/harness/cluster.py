@@ -154,9 +154,9 @@ class Cluster:
         """What this master itself answers: redirections are not followed."""
         return Client(f"{self.hosts[f'm{node}'].ip}:{self.ports[node].http}")
 
-    def leader(self, level: int = 0) -> int:
-        """The master that leads and serves, as soon as there is one and the cluster has this feature level."""
-        return await_leader([self.master(node) for node in self.ports], level)
+    def leader(self) -> int:
+        """The master that leads and serves, as soon as there is one."""
+        return await_leader([self.master(node) for node in self.ports])
 
     def followers(self) -> list[int]:
         leader = self.leader()

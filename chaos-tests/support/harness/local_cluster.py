@@ -108,9 +108,9 @@ class LocalCluster:
     def status(self, master: Json) -> Optional[Json]:
         return status_of(self.client(master, timeout=1))
 
-    def leader(self, level: int = 0) -> Json:
-        """The master that leads and serves, as soon as there is one and the cluster has this feature level."""
-        node = await_leader([self.client(it, timeout=1) for it in self.masters], level)
+    def leader(self) -> Json:
+        """The master that leads and serves, as soon as there is one."""
+        node = await_leader([self.client(it, timeout=1) for it in self.masters])
         return next(it for it in self.masters if it["id"] == node)
 
     def followers(self) -> list[Json]:

@@ -16,15 +16,14 @@ def status_of(master: Client) -> Optional[Json]:
         return None
 
 
-def leader_status(masters: Iterable[Client], level: int = 0) -> Optional[Json]:
-    """That of the master that leads and serves, at this feature level or above; None while there is none."""
+def leader_status(masters: Iterable[Client]) -> Optional[Json]:
+    """That of the master that leads and serves; None while there is none."""
     for status in map(status_of, masters):
-        if status and status["role"] == "leader" and status["serving"] and status["feature_level"] >= level:
+        if status and status["role"] == "leader" and status["serving"]:
             return status
     return None
 
 
-def await_leader(masters: list[Client], level: int = 0) -> int:
-    """Its id. A new cluster takes a moment to find out that all its masters have a feature level."""
-    what = f"a master leads at feature level {level}" if level else "a master leads"
-    return until(what, lambda: leader_status(masters, level))["node_id"]
+def await_leader(masters: list[Client]) -> int:
+    """The id of the master that leads and serves, as soon as there is one."""
+    return until("a master leads", lambda: leader_status(masters))["node_id"]

@@ -13,7 +13,6 @@ from harness.http import Json
 from harness.wait import until
 from harness.workspace import running
 
-LEVEL = 24
 AGENTS = {"a1": "127.0.0.11", "a2": "127.0.0.12"}
 # The image with PostgreSQL and nginx.
 IMAGE = "debian"
@@ -40,7 +39,7 @@ class DockerCluster(Cluster):
         self.start_masters()
         for name in AGENTS:
             self.start_agent(name)
-        self.leader(LEVEL)
+        self.leader()
 
     def _start_plugin(self) -> None:
         socket = Path("/run/docker/plugins/rclone.sock")

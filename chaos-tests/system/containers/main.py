@@ -70,7 +70,7 @@ def a_local_cluster_leaves_no_container(cluster: DockerCluster) -> None:
     before = set(docker(engine, "ps", "--all", "--quiet").split())
     with LocalCluster(str(cluster.program), "--masters=1", *engine.flags) as local:
         app = {"cmd": "sleep 600", "cpus": 0.1, "instances": 2, "container": {"docker": {"image": "busybox"}}}
-        local.client(local.leader(6)).call("PUT", "/v2/apps/left", app)
+        local.client(local.leader()).call("PUT", "/v2/apps/left", app)
         until("both run", lambda: len(set(docker(engine, "ps", "--quiet").split()) - before) == 2)
     assert set(docker(engine, "ps", "--all", "--quiet").split()) == before
 

@@ -9,8 +9,6 @@ from harness.wait import until
 from harness.workspace import workspace
 from pipeline import HAS_CHANGES, PAUSED, Pipeline
 
-LEVEL = 23
-
 
 def release(pipeline: Pipeline) -> None:
     """The second commit has a new tag and renames the job."""
@@ -157,7 +155,7 @@ def an_overtaken_pipeline_changes_no_job(pipeline: Pipeline) -> None:
 
 def main(program: str) -> None:
     with workspace("pipelines") as (directory, _), LocalCluster(program, "--timing=wan") as cluster:
-        cluster.leader(LEVEL)
+        cluster.leader()
         test, prod = (Pipeline(program, cluster, directory, stage) for stage in ("test", "prod"))
         for check, *arguments in [
             (two_stages_through_a_failover, cluster, [test, prod]),

@@ -32,7 +32,6 @@ async function logins(test, cluster, provider, dir) {
   await provider.serve(callback, 'RS256');
   fs.writeFileSync(`${dir}/sign-on.json`, settings(provider, named.origin));
   for (const master of cluster.masters) await until('the file is reloaded', async () => (await fetch(`${master.origin}/ui/login`)).ok);
-  await until('logins are possible', async () => (await (await cluster.get(leader, '/regency/status')).json()).feature_level >= 23);
   const secrets = [provider.secret];
 
   // Runs `regency` for a user with a home of their own. The result has the process too.
