@@ -22,7 +22,8 @@ pub struct UnsupportedFeatureLevel {
 #[error(
     "master {node} runs {} with feature level {} at most, and this release needs level {FEATURE_LEVEL_FLOOR}; either \
      upgrade all masters and agents one at a time to 0.5.0 first, without --feature-level-max, or stop all masters, \
-     upgrade the agents, and then start the new masters; tasks keep running in both ways",
+     upgrade the agents, and then start the new masters; tasks keep running in both ways; if the others are \
+     upgraded already, stop master {node} and upgrade it",
     .build_version.version,
     .build_version.feature_level_max
 )]

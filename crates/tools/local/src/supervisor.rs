@@ -415,7 +415,6 @@ pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::R
             return Ok(());
         }
         if started.elapsed() >= READY_LIMIT {
-            // `.ci/gate/retry.py` recognizes a timeout of a test's set-up by this text.
             anyhow::bail!(Timeout(format!(
                 "no leader with {n_agents} agents within {} s; see the logs next to {}",
                 READY_LIMIT.as_secs(),
