@@ -14,7 +14,7 @@ use crate::services::client::{Client, app};
 const APPS: [(&str, Option<&str>, &str); 8] = [
     ("steady", None, "2"),
     ("replacing", None, "2"),
-    ("behind-replacing", None, "2"),
+    ("behind-replacing", Some("dependencies"), "2"),
     ("canary", Some("canaryServing"), "2"),
     ("behind-canary", Some("dependencies"), "2"),
     ("halted", Some("halted"), "1"),
