@@ -140,7 +140,7 @@ class Terminal:
         return log
 
     def run(self, step: Step) -> Outcome:
-        """Standard output is a pseudoterminal, because commands print short ids and version numbers only there."""
+        """Standard output is a pseudoterminal, because commands print short ids only there."""
         reader, writer = os.openpty()
         tty.setraw(writer)
         with tempfile.TemporaryFile("w+") as errors:
@@ -159,11 +159,14 @@ class Terminal:
             return Outcome(status, stdout, errors.read())
 
     def output_of(self, step: Step) -> str:
-        """What a page shows: standard output, and after an expected failure standard error."""
+        """What a page shows: standard output, and standard error if the command fails or warns as expected."""
         outcome = self.run(step)
         report = f"{self.describe(step)}\nexited with {outcome.status}:\n{outcome.stderr}{outcome.stdout}"
-        assert outcome.status == step.exit_status and "warning" not in outcome.stderr, report
-        return outcome.stdout + (outcome.stderr if step.exit_status else "")
+        has_warning = "warning" in outcome.stderr
+        assert outcome.status == step.exit_status and (not has_warning or "warning" in step.output), report
+        if step.exit_status:
+            return outcome.stdout + outcome.stderr
+        return (outcome.stderr if has_warning else "") + outcome.stdout
 
     def describe(self, step: Step) -> str:
         return f"{self.example.page}:{step.line}: {step.command}"
