@@ -55,7 +55,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let descriptors = protox::compile(&files, [PROTO_ROOT])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
-    let schema = schema::Schema::new(&descriptors, &BOXED);
+    let schema = schema::Schema::new(&descriptors);
     std::fs::write(out.join("mesos_json.rs"), json::generate(&schema))?;
     let layouts = regency_footprint::generate::layouts(&descriptors);
     std::fs::write(out.join("mesos_layouts.rs"), layouts)?;

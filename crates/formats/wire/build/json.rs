@@ -1,7 +1,7 @@
 //! Code generator of each Mesos message's JSON reader, JSON writer and table of required fields (its shape).
 //!
-//! The code it writes is thin: one `match` over the field names that calls the functions of
-//! `crate::json`, which hold all the rules.
+//! The code it writes is thin: it hands each field to the reader or writer of `crate::json`, which hold
+//! all the rules.
 //!
 //! The required fields of a message are numbered in the order of their declaration. That number is the field's *bit* in
 //! the set of fields that a reader has seen.
@@ -106,8 +106,13 @@ impl Generator<'_> {
         self.emit_line(&format!(
             "fn shape() -> &'static Shape {{ &SHAPE_{shape_id} }}"
         ));
+        self.emit_line(&format!("}} impl JsonObject for {path} {{"));
+        self.emit_line(
+            "fn required_fields(&self) -> &'static [&'static str] { Self::shape().required }",
+        );
         self.emit_read_field();
-        self.emit_write_fields();
+        self.emit_line(&format!("}} impl Entries for {path} {{"));
+        self.emit_write_entries();
         self.emit_line("}");
     }
 
@@ -115,13 +120,12 @@ impl Generator<'_> {
     fn emit_read_field(&mut self) {
         let message = self.message;
         self.emit_line(
-            "fn read_field<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A, \
-             seen: &mut SeenFields, cx: &mut ReadContext) -> Result<(), A::Error> {",
+            "fn read_field(&mut self, key: &str, seen: SeenFields, read: FieldReader<'_>) {",
         );
         if message.fields.is_empty() {
-            return self.emit_line("let _ = (key, seen, cx); read::skip_value(map) }");
+            return self.emit_line("let _ = (key, seen, read); }");
         }
-        self.emit_line("let _ = (&mut *seen, &mut *cx); match key {");
+        self.emit_line("let _ = seen; #[allow(clippy::single_match)] match key {");
         let mut bit = 0;
         for field in &message.fields {
             let read = self.read_expression(field, bit);
@@ -143,7 +147,7 @@ impl Generator<'_> {
             "{} has too many required fields",
             message.full_name
         );
-        self.emit_line("_ => read::skip_value(map), } }");
+        self.emit_line("_ => {} } }");
     }
 
     /// Returns the field's name in the older API, which uses "slave" for "agent".
@@ -156,110 +160,89 @@ impl Generator<'_> {
     /// The expression that reads one field.
     fn read_expression(&self, field: &Field, bit: usize) -> String {
         let name = &field.name;
-        let rust_field = names::field(&field.name);
-        let codec = self.codec_type(&field.kind);
-        if let Some(oneof) = &field.oneof {
-            let path = names::oneof_path(&self.message.package, &self.message.nested_name, oneof);
-            let variant = names::camel(name);
-            let value = if field.boxed {
-                "Box::new(value)"
-            } else {
-                "value"
-            };
-            return format!(
-                "{{ if let Some(value) = read::value::<{codec}, A>(\"{name}\", false, map, cx)? \
-                 {{ self.{} = Some({path}::{variant}({value})); }} Ok(()) }}",
-                names::field(oneof)
-            );
-        }
-        match field.cardinality {
-            Cardinality::Required => format!(
-                "read::required::<{codec}, A>(&mut self.{rust_field}, {bit}, seen, \"{name}\", map, cx)"
+        let bit = (field.cardinality == Cardinality::Required).then_some(bit);
+        let number_of = match &field.kind {
+            FieldType::Enum(name) => format!("Some({}::number_of)", self.schema.enums[name]),
+            _ => "None".to_owned(),
+        };
+        let target =
+            format!("&TargetField {{ name: \"{name}\", bit: {bit:?}, number_of: {number_of} }}");
+        match &field.oneof {
+            Some(oneof) => format!(
+                "{{ let mut value = None; read({target}, &mut value); \
+                 if let Some(value) = value {{ self.{} = Some({}(value)); }} }}",
+                names::field(oneof),
+                self.variant_path(oneof, name),
             ),
-            Cardinality::Implicit => {
-                format!("read::implicit::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)")
-            }
-            Cardinality::Optional if field.boxed => {
-                format!("read::boxed::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)")
-            }
-            Cardinality::Optional => {
-                format!("read::optional::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)")
-            }
-            Cardinality::List => {
-                format!("read::list::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)")
-            }
-            Cardinality::Map => {
-                format!(
-                    "read::map_field::<{codec}, A>(&mut self.{rust_field}, \"{name}\", map, cx)"
-                )
-            }
+            None => format!("read({target}, &mut self.{})", names::field(name)),
         }
     }
 
-    fn emit_write_fields(&mut self) {
+    fn variant_path(&self, oneof: &str, field: &str) -> String {
+        let path = names::oneof_path(&self.message.package, &self.message.nested_name, oneof);
+        format!("{path}::{}", names::camel(field))
+    }
+
+    fn emit_write_entries(&mut self) {
         let message = self.message;
-        self.emit_line(
-            "fn write_fields<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error> {",
-        );
+        self.emit_line("fn write_entries(&self, write: EntryWriter<'_>) {");
         for field in &message.fields {
             let line = self.write_statement(field);
             self.emit_line(&line);
         }
-        self.emit_line("let _ = map; Ok(()) }");
+        self.emit_line("let _ = write; }");
     }
 
     /// The statement that writes one field.
     fn write_statement(&self, field: &Field) -> String {
         let name = &field.name;
-        let rust_field = names::field(&field.name);
-        let codec = self.codec_type(&field.kind);
+        let own = format!("self.{}", names::field(name));
         let key = (self.message.full_name.as_str(), name.as_str());
+        let name_of = match &field.kind {
+            FieldType::Enum(name) => Some(format!("{}::name_of", self.schema.enums[name])),
+            _ => None,
+        };
+        let write = |value: &str| format!("write(\"{name}\", {value});");
+        // A number that is not of its enum has no JSON form.
+        let single = |value: &str| match &name_of {
+            Some(name_of) => format!(
+                "if let Some(name) = {name_of}({value}) {{ {} }}",
+                write("JsonValue::Text(name)")
+            ),
+            None => write(&format!("{value}.to_json()")),
+        };
+        let present = single(if name_of.is_some() { "*value" } else { "value" });
         if let Some(oneof) = &field.oneof {
-            let path = names::oneof_path(&self.message.package, &self.message.nested_name, oneof);
+            let variant = self.variant_path(oneof, name);
             return format!(
-                "if let Some({path}::{}(value)) = &self.{} \
-                 {{ write::value::<{codec}, M>(\"{name}\", value, map)?; }}",
-                names::camel(name),
+                "if let Some({variant}(value)) = &self.{} {{ {present} }}",
                 names::field(oneof)
             );
         }
+        let unless_empty = |value: String| match WRITTEN_WHEN_EMPTY.contains(&key) {
+            true => write(&value),
+            false => format!("if !{own}.is_empty() {{ {} }}", write(&value)),
+        };
         match field.cardinality {
-            Cardinality::Required => {
-                format!("write::value::<{codec}, M>(\"{name}\", &self.{rust_field}, map)?;")
-            }
-            Cardinality::Implicit => {
-                format!("write::implicit::<{codec}, M>(\"{name}\", &self.{rust_field}, map)?;")
-            }
+            Cardinality::Required => single(&own),
+            Cardinality::Implicit => format!("if !is_default(&{own}) {{ {} }}", single(&own)),
+            // The accessor of the generated type, named as the field, gives the value or the default.
             Cardinality::Optional if field.has_default && !UNWRITTEN_DEFAULTS.contains(&key) => {
-                // The accessor of the generated type, named as the field, gives the value or the default.
-                let access = &rust_field;
                 match &field.kind {
-                    FieldType::Enum(_) => format!(
-                        "write::value::<{codec}, M>(\"{name}\", &(self.{access}() as i32), map)?;"
-                    ),
-                    FieldType::Scalar("Text") => {
-                        format!("map.serialize_entry(\"{name}\", self.{access}())?;")
-                    }
-                    _ => format!("write::value::<{codec}, M>(\"{name}\", &self.{access}(), map)?;"),
+                    FieldType::Enum(_) => single(&format!("{own}() as i32")),
+                    FieldType::Text => write(&format!("JsonValue::Text({own}())")),
+                    _ => single(&format!("{own}()")),
                 }
             }
-            Cardinality::Optional => format!(
-                "if let Some(value) = &self.{rust_field} \
-                 {{ write::value::<{codec}, M>(\"{name}\", value, map)?; }}"
-            ),
-            Cardinality::List => {
-                let write =
-                    format!("write::list::<{codec}, M>(\"{name}\", &self.{rust_field}, map)?;");
-                if WRITTEN_WHEN_EMPTY.contains(&key) {
-                    write
-                } else {
-                    format!("if !self.{rust_field}.is_empty() {{ {write} }}")
-                }
+            Cardinality::Optional => format!("if let Some(value) = &{own} {{ {present} }}"),
+            Cardinality::List => unless_empty(match &name_of {
+                Some(name_of) => format!("JsonValue::List(&EnumList(&{own}, {name_of}))"),
+                None => format!("JsonValue::List(&{own})"),
+            }),
+            Cardinality::Map => {
+                assert!(name_of.is_none(), "{name} is a map of enums");
+                unless_empty(format!("JsonValue::Object(&{own})"))
             }
-            Cardinality::Map => format!(
-                "if !self.{rust_field}.is_empty() \
-                 {{ write::map_field::<{codec}, M>(\"{name}\", &self.{rust_field}, map)?; }}"
-            ),
         }
     }
 
@@ -317,19 +300,5 @@ impl Generator<'_> {
             self.emit_line(&row);
         }
         self.emit_line("] };");
-    }
-
-    fn codec_type(&self, kind: &FieldType) -> String {
-        match kind {
-            FieldType::Scalar(name) => (*name).to_owned(),
-            FieldType::Enum(name) => format!("EnumOf<{}>", self.schema.enums[name]),
-            FieldType::Message(name) => {
-                let message = &self.schema.messages[name];
-                format!(
-                    "MessageOf<{}>",
-                    names::path(&message.package, &message.nested_name)
-                )
-            }
-        }
     }
 }

@@ -28,8 +28,9 @@ pub(crate) enum Cardinality {
 /// The type of a field's values.
 #[derive(Clone)]
 pub(crate) enum FieldType {
-    /// A number, string, bytes or boolean; the name of its codec in `crate::json`.
-    Scalar(&'static str),
+    Text,
+    /// A number, bytes or a boolean.
+    Scalar,
     /// An enum, by full name.
     Enum(String),
     /// A message, by full name.
@@ -45,8 +46,6 @@ pub(crate) struct Field {
     pub(crate) oneof: Option<String>,
     /// Whether the `.proto` file gives it a default value.
     pub(crate) has_default: bool,
-    /// Whether it is held in a box: because it is large, or would contain itself.
-    pub(crate) boxed: bool,
 }
 
 /// A message.
@@ -69,7 +68,7 @@ pub(crate) struct Schema {
 }
 
 impl Schema {
-    pub(crate) fn new(set: &FileDescriptorSet, boxed: &[&str]) -> Self {
+    pub(crate) fn new(set: &FileDescriptorSet) -> Self {
         let mut schema = Self {
             messages: BTreeMap::new(),
             enums: BTreeMap::new(),
@@ -81,10 +80,6 @@ impl Schema {
             for descriptor in &file.enum_type {
                 schema.add_enum(file, "", descriptor);
             }
-        }
-        schema.mark_recursive();
-        for path in boxed {
-            schema.mark_boxed(path);
         }
         schema
     }
@@ -140,58 +135,6 @@ impl Schema {
         );
     }
 
-    /// The messages that `from` contains at any depth, not counting those in lists and maps.
-    fn messages_contained_inline(&self, from: &str) -> BTreeSet<String> {
-        let mut visited = BTreeSet::new();
-        let mut todo = vec![from.to_owned()];
-        while let Some(name) = todo.pop() {
-            for field in &self.messages[&name].fields {
-                let is_inline = !matches!(field.cardinality, Cardinality::List | Cardinality::Map);
-                if let FieldType::Message(next) = &field.kind
-                    && is_inline
-                    && !visited.contains(next)
-                {
-                    visited.insert(next.clone());
-                    todo.push(next.clone());
-                }
-            }
-        }
-        visited
-    }
-
-    fn mark_boxed(&mut self, path: &str) {
-        let found = path.rsplit_once('.').and_then(|(message, name)| {
-            let fields = &mut self.messages.get_mut(message)?.fields;
-            fields.iter_mut().find(|field| field.name == name)
-        });
-        found
-            .unwrap_or_else(|| panic!("there is no field {path} to box"))
-            .boxed = true;
-    }
-
-    /// Marks as boxed each field through which a message would contain itself, as prost does.
-    fn mark_recursive(&mut self) {
-        let mut boxed = Vec::new();
-        for message in self.messages.values() {
-            for (i, field) in message.fields.iter().enumerate() {
-                if let FieldType::Message(target) = &field.kind
-                    && !matches!(field.cardinality, Cardinality::List | Cardinality::Map)
-                    && (*target == message.full_name
-                        || self
-                            .messages_contained_inline(target)
-                            .contains(&message.full_name))
-                {
-                    boxed.push((message.full_name.clone(), i));
-                }
-            }
-        }
-        for (name, i) in boxed {
-            if let Some(message) = self.messages.get_mut(&name) {
-                message.fields[i].boxed = true;
-            }
-        }
-    }
-
     /// The messages in which, or in a part of which, a field is required.
     pub(crate) fn with_required_fields(&self) -> BTreeSet<String> {
         let mut found: BTreeSet<String> = BTreeSet::new();
@@ -225,14 +168,14 @@ fn convert_field(
     let kind = match value.r#type() {
         Type::Message => FieldType::Message(type_name),
         Type::Enum => FieldType::Enum(type_name),
-        Type::String => FieldType::Scalar("Text"),
-        Type::Bytes => FieldType::Scalar("Blob"),
-        Type::Bool => FieldType::Scalar("Bool"),
-        Type::Double => FieldType::Scalar("F64"),
-        Type::Int32 => FieldType::Scalar("I32"),
-        Type::Int64 => FieldType::Scalar("I64"),
-        Type::Uint32 => FieldType::Scalar("U32"),
-        Type::Uint64 => FieldType::Scalar("U64"),
+        Type::String => FieldType::Text,
+        Type::Bytes
+        | Type::Bool
+        | Type::Double
+        | Type::Int32
+        | Type::Int64
+        | Type::Uint32
+        | Type::Uint64 => FieldType::Scalar,
         other => panic!("no JSON mapping for {other:?} of field {}", field.name()),
     };
     let oneof = field
@@ -260,6 +203,5 @@ fn convert_field(
         kind,
         oneof,
         has_default: field.default_value.is_some(),
-        boxed: false,
     }
 }

@@ -1,9 +1,6 @@
 //! The traits that all generated Mesos messages and enums implement, for both encodings.
 
-use serde::de::MapAccess;
-use serde::ser::SerializeMap;
-
-use crate::json::{ReadContext, SeenFields};
+use crate::json::JsonObject;
 use crate::required::Shape;
 
 /// A message of the Mesos v1 API.
@@ -11,7 +8,7 @@ use crate::required::Shape;
 /// Implemented by generated code only. Use [`crate::decode`] and [`crate::encode`]; the methods
 /// here are what they are made of.
 pub trait WireMessage:
-    prost::Message + std::fmt::Debug + Clone + PartialEq + Default + 'static
+    JsonObject + prost::Message + std::fmt::Debug + Clone + PartialEq + Default + 'static
 {
     /// Name without package and parents, such as `Call`; part of Mesos' error texts.
     const NAME: &'static str;
@@ -19,20 +16,6 @@ pub trait WireMessage:
     /// Returns the table of required fields, for the check of the binary encoding.
     #[doc(hidden)]
     fn shape() -> &'static Shape;
-
-    /// Reads the value of one key of a JSON object; unknown keys are skipped.
-    #[doc(hidden)]
-    fn read_field<'de, A: MapAccess<'de>>(
-        &mut self,
-        key: &str,
-        map: &mut A,
-        seen: &mut SeenFields,
-        cx: &mut ReadContext,
-    ) -> Result<(), A::Error>;
-
-    /// Writes the fields into a JSON object.
-    #[doc(hidden)]
-    fn write_fields<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error>;
 }
 
 /// An enum of the Mesos v1 API.

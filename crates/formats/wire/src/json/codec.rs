@@ -1,88 +1,91 @@
 //! JSON conversion for each protobuf field type: strings, bytes, booleans, numbers, enums, messages.
 
 use std::borrow::Cow;
-use std::marker::PhantomData;
+use std::fmt::Display;
 
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::DecodePaddingMode;
-use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
+use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
-use serde::de::{Error, MapAccess};
-use serde::ser::{Serialize, Serializer};
 
-use super::context::ReadContext;
-use super::read;
-use super::write::AsJson;
-use crate::message::{WireEnum, WireMessage};
+use super::place::{Entries, JsonObject};
 
 /// The field that a value is read for.
+#[derive(Debug)]
+pub struct TargetField {
+    pub(super) name: &'static str,
+    /// Its bit, if it is required.
+    pub(super) bit: Option<u32>,
+    /// The number of a name, if it holds an enum.
+    pub(super) number_of: Option<fn(&str) -> Option<i32>>,
+}
+
+impl TargetField {
+    /// The error for a value of the wrong JSON type.
+    pub(super) fn wrong_type(&self, json_type: &str) -> String {
+        format!("Not expecting a JSON {json_type} for field '{}'", self.name)
+    }
+
+    fn invalid_value(&self, expected: &str, value: &dyn Display) -> String {
+        format!(
+            "Expecting {expected} for field '{}', not '{value}'",
+            self.name
+        )
+    }
+}
+
+/// A value that was read, other than `null`, an array or an object.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct TargetField {
-    pub(super) field: &'static str,
-    /// Whether an unknown enum name is an error.
-    pub(super) required: bool,
+pub enum Token<'a> {
+    /// A string.
+    Text(&'a str),
+    /// A boolean.
+    Bool(bool),
+    /// A number.
+    Number(Number),
 }
 
-/// The JSON conversion of one protobuf field type.
-///
-/// Each `from_*` method handles one JSON type, and refuses it by default. `None` means that the field is left unset.
-pub(super) trait FieldCodec {
-    /// The Rust type it is held in.
-    type Output: Default;
-
-    fn from_str<E: Error>(
-        _: &str,
-        target: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<Self::Output>, E> {
-        Err(wrong_json_type_error("string", target, cx))
+impl Token<'_> {
+    pub(super) fn refusal(self, target: &TargetField) -> String {
+        target.wrong_type(match self {
+            Self::Text(_) => "string",
+            Self::Bool(_) => "boolean",
+            Self::Number(_) => "number",
+        })
     }
 
-    fn from_bool<E: Error>(
-        _: bool,
-        target: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<Self::Output>, E> {
-        Err(wrong_json_type_error("boolean", target, cx))
+    /// A number may come as a string.
+    fn number(self, expected: &str, target: &TargetField) -> Result<Number, String> {
+        match self {
+            Self::Number(number) => Ok(number),
+            Self::Text(text) => {
+                Number::parse(text).ok_or_else(|| target.invalid_value(expected, &text))
+            }
+            Self::Bool(_) => Err(self.refusal(target)),
+        }
     }
 
-    fn from_number<E: Error>(
-        _: Number,
-        target: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<Self::Output>, E> {
-        Err(wrong_json_type_error("number", target, cx))
+    fn integer<T: TryFrom<i128>>(
+        self,
+        expected: &str,
+        target: &TargetField,
+    ) -> Result<Option<T>, String> {
+        let number = self.number(expected, target)?;
+        match (number.truncated().and_then(|it| it.try_into().ok()), number) {
+            (Some(value), _) => Ok(Some(value)),
+            (None, Number::Integer(integer)) => Err(target.invalid_value(expected, &integer)),
+            (None, Number::Float(float)) => Err(target.invalid_value(expected, &float)),
+        }
     }
-
-    fn from_map<'de, A: MapAccess<'de>>(
-        _: A,
-        target: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<Self::Output>, A::Error> {
-        Err(wrong_json_type_error("object", target, cx))
-    }
-
-    /// Writes the value; `None` when it has no JSON form, as a number that is not of the enum.
-    fn to_json(value: &Self::Output) -> Option<impl Serialize + '_>;
-}
-
-/// The error for a value of the wrong JSON type.
-pub(super) fn wrong_json_type_error<E: Error>(
-    json_type: &str,
-    target: TargetField,
-    cx: &mut ReadContext,
-) -> E {
-    cx.record_mismatch(format!(
-        "Not expecting a JSON {json_type} for field '{}'",
-        target.field
-    ))
 }
 
 /// A JSON number as the parser gives it.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Number {
+pub enum Number {
+    /// One without a fraction or an exponent.
     Integer(i128),
+    /// Any other.
     Float(f64),
 }
 
@@ -113,34 +116,63 @@ impl Number {
     }
 }
 
-fn invalid_value_error<E: Error>(
-    expected: &str,
-    value: &dyn std::fmt::Display,
-    target: TargetField,
-    cx: &mut ReadContext,
-) -> E {
-    cx.record_mismatch(format!(
-        "Expecting {expected} for field '{}', not '{value}'",
-        target.field
-    ))
+/// A value to write.
+#[derive(Clone, Copy)]
+pub enum JsonValue<'a> {
+    /// A string, or the name of an enum's number.
+    Text(&'a str),
+    /// Bytes, as base64.
+    Blob(&'a [u8]),
+    /// A boolean.
+    Bool(bool),
+    /// A signed integer.
+    Signed(i64),
+    /// An unsigned integer.
+    Unsigned(u64),
+    /// A double.
+    Float(f64),
+    /// A message or a map.
+    Object(&'a dyn Entries),
+    /// A list.
+    List(&'a dyn Entries),
 }
 
-/// `string`.
-pub(super) enum Text {}
+/// The Rust type of one value of a field.
+pub(super) trait Element: Default {
+    /// `None` means that the field is left unset.
+    fn from_token(token: Token<'_>, target: &TargetField) -> Result<Option<Self>, String>;
 
-impl FieldCodec for Text {
-    type Output = String;
-
-    fn from_str<E: Error>(
-        text: &str,
-        _: TargetField,
-        _: &mut ReadContext,
-    ) -> Result<Option<String>, E> {
-        Ok(Some(text.to_owned()))
+    fn as_object(&mut self) -> Option<&mut dyn JsonObject> {
+        None
     }
 
-    fn to_json(value: &String) -> Option<impl Serialize + '_> {
-        Some(value)
+    fn to_json(&self) -> JsonValue<'_>;
+}
+
+impl<M: JsonObject + Default> Element for M {
+    fn from_token(token: Token<'_>, target: &TargetField) -> Result<Option<M>, String> {
+        Err(token.refusal(target))
+    }
+
+    fn as_object(&mut self) -> Option<&mut dyn JsonObject> {
+        Some(self)
+    }
+
+    fn to_json(&self) -> JsonValue<'_> {
+        JsonValue::Object(self)
+    }
+}
+
+impl Element for String {
+    fn from_token(token: Token<'_>, target: &TargetField) -> Result<Option<Self>, String> {
+        match token {
+            Token::Text(text) => Ok(Some(text.to_owned())),
+            _ => Err(token.refusal(target)),
+        }
+    }
+
+    fn to_json(&self) -> JsonValue<'_> {
+        JsonValue::Text(self)
     }
 }
 
@@ -150,17 +182,11 @@ const WITH_ANY_PADDING: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// `bytes`.
-pub(super) enum Blob {}
-
-impl FieldCodec for Blob {
-    type Output = Bytes;
-
-    fn from_str<E: Error>(
-        text: &str,
-        target: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<Bytes>, E> {
+impl Element for Bytes {
+    fn from_token(token: Token<'_>, target: &TargetField) -> Result<Option<Self>, String> {
+        let Token::Text(text) = token else {
+            return Err(token.refusal(target));
+        };
         // Some clients wrap the lines; Mesos ignores white space.
         let compact = if text.contains(char::is_whitespace) {
             Cow::Owned(text.split_ascii_whitespace().collect())
@@ -169,197 +195,79 @@ impl FieldCodec for Blob {
         };
         match WITH_ANY_PADDING.decode(&*compact) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(error) => Err(cx.record_mismatch(format!(
+            Err(error) => Err(format!(
                 "Expecting base64 for field '{}': {error}",
-                target.field
-            ))),
+                target.name
+            )),
         }
     }
 
-    fn to_json(value: &Bytes) -> Option<impl Serialize + '_> {
-        Some(AsBase64(value))
+    fn to_json(&self) -> JsonValue<'_> {
+        JsonValue::Blob(self)
     }
 }
 
-struct AsBase64<'a>(&'a Bytes);
-
-impl Serialize for AsBase64<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&STANDARD.encode(self.0))
-    }
-}
-
-/// `bool`.
-pub(super) enum Bool {}
-
-impl FieldCodec for Bool {
-    type Output = bool;
-
-    fn from_bool<E: Error>(
-        value: bool,
-        _: TargetField,
-        _: &mut ReadContext,
-    ) -> Result<Option<bool>, E> {
-        Ok(Some(value))
-    }
-
-    fn from_str<E: Error>(
-        text: &str,
-        target: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<bool>, E> {
-        match text {
-            "true" => Ok(Some(true)),
-            "false" => Ok(Some(false)),
-            other => Err(invalid_value_error("a boolean", &other, target, cx)),
+impl Element for bool {
+    fn from_token(token: Token<'_>, target: &TargetField) -> Result<Option<Self>, String> {
+        match token {
+            Token::Bool(value) => Ok(Some(value)),
+            Token::Text("true") => Ok(Some(true)),
+            Token::Text("false") => Ok(Some(false)),
+            Token::Text(other) => Err(target.invalid_value("a boolean", &other)),
+            Token::Number(_) => Err(token.refusal(target)),
         }
     }
 
-    fn to_json(value: &bool) -> Option<impl Serialize + '_> {
-        Some(value)
+    fn to_json(&self) -> JsonValue<'_> {
+        JsonValue::Bool(*self)
     }
 }
 
-macro_rules! integer_codec {
-    ($codec:ident, $type:ty, $name:literal) => {
-        #[doc = concat!("`", $name, "`.")]
-        pub(super) enum $codec {}
+/// Also an enum, which is held as its number.
+impl Element for i32 {
+    fn from_token(token: Token<'_>, target: &TargetField) -> Result<Option<Self>, String> {
+        match (target.number_of, token) {
+            (None, _) => token.integer("a 32-bit integer", target),
+            (Some(number_of), Token::Text(name)) => match number_of(name) {
+                None if target.bit.is_some() => Err(format!(
+                    "Unknown name '{name}' for required field '{}'",
+                    target.name
+                )),
+                number => Ok(number),
+            },
+            (Some(_), _) => Err(token.refusal(target)),
+        }
+    }
 
-        impl FieldCodec for $codec {
-            type Output = $type;
+    fn to_json(&self) -> JsonValue<'_> {
+        JsonValue::Signed((*self).into())
+    }
+}
 
-            fn from_number<E: Error>(
-                number: Number,
-                target: TargetField,
-                cx: &mut ReadContext,
-            ) -> Result<Option<$type>, E> {
-                match number
-                    .truncated()
-                    .and_then(|integer| integer.try_into().ok())
-                {
-                    Some(value) => Ok(Some(value)),
-                    None => Err(match number {
-                        Number::Integer(integer) => {
-                            invalid_value_error(concat!("a ", $name), &integer, target, cx)
-                        }
-                        Number::Float(float) => {
-                            invalid_value_error(concat!("a ", $name), &float, target, cx)
-                        }
-                    }),
-                }
+macro_rules! integer {
+    ($type:ty, $variant:ident, $expected:literal) => {
+        impl Element for $type {
+            fn from_token(token: Token<'_>, target: &TargetField) -> Result<Option<Self>, String> {
+                token.integer($expected, target)
             }
 
-            fn from_str<E: Error>(
-                text: &str,
-                target: TargetField,
-                cx: &mut ReadContext,
-            ) -> Result<Option<$type>, E> {
-                match Number::parse(text) {
-                    Some(number) => Self::from_number(number, target, cx),
-                    None => Err(invalid_value_error(concat!("a ", $name), &text, target, cx)),
-                }
-            }
-
-            fn to_json(value: &$type) -> Option<impl Serialize + '_> {
-                Some(value)
+            fn to_json(&self) -> JsonValue<'_> {
+                JsonValue::$variant((*self).into())
             }
         }
     };
 }
 
-integer_codec!(I32, i32, "32-bit integer");
-integer_codec!(I64, i64, "64-bit integer");
-integer_codec!(U32, u32, "32-bit unsigned integer");
-integer_codec!(U64, u64, "64-bit unsigned integer");
+integer!(i64, Signed, "a 64-bit integer");
+integer!(u32, Unsigned, "a 32-bit unsigned integer");
+integer!(u64, Unsigned, "a 64-bit unsigned integer");
 
-/// `double`.
-pub(super) enum F64 {}
-
-impl FieldCodec for F64 {
-    type Output = f64;
-
-    fn from_number<E: Error>(
-        number: Number,
-        _: TargetField,
-        _: &mut ReadContext,
-    ) -> Result<Option<f64>, E> {
-        Ok(Some(number.to_f64()))
+impl Element for f64 {
+    fn from_token(token: Token<'_>, target: &TargetField) -> Result<Option<Self>, String> {
+        Ok(Some(token.number("a number", target)?.to_f64()))
     }
 
-    fn from_str<E: Error>(
-        text: &str,
-        target: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<f64>, E> {
-        match Number::parse(text) {
-            Some(number) => Ok(Some(number.to_f64())),
-            None => Err(invalid_value_error("a number", &text, target, cx)),
-        }
-    }
-
-    fn to_json(value: &f64) -> Option<impl Serialize + '_> {
-        Some(AsFloat(*value))
-    }
-}
-
-struct AsFloat(f64);
-
-impl Serialize for AsFloat {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.0.is_finite() {
-            serializer.serialize_f64(self.0)
-        } else if self.0.is_nan() {
-            serializer.serialize_str("NaN")
-        } else if self.0 > 0.0 {
-            serializer.serialize_str("Infinity")
-        } else {
-            serializer.serialize_str("-Infinity")
-        }
-    }
-}
-
-/// An enum, held as its number.
-pub(super) struct EnumOf<E>(PhantomData<E>);
-
-impl<W: WireEnum> FieldCodec for EnumOf<W> {
-    type Output = i32;
-
-    fn from_str<E: Error>(
-        name: &str,
-        target: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<i32>, E> {
-        match W::number_of(name) {
-            None if target.required => Err(cx.record_mismatch(format!(
-                "Unknown name '{name}' for required field '{}'",
-                target.field
-            ))),
-            number => Ok(number),
-        }
-    }
-
-    fn to_json(value: &i32) -> Option<impl Serialize + '_> {
-        W::name_of(*value)
-    }
-}
-
-/// A message.
-pub(super) struct MessageOf<M>(PhantomData<M>);
-
-impl<M: WireMessage> FieldCodec for MessageOf<M> {
-    type Output = M;
-
-    fn from_map<'de, A: MapAccess<'de>>(
-        map: A,
-        _: TargetField,
-        cx: &mut ReadContext,
-    ) -> Result<Option<M>, A::Error> {
-        let mut message = M::default();
-        read::object(&mut message, map, cx)?;
-        Ok(Some(message))
-    }
-
-    fn to_json(value: &M) -> Option<impl Serialize + '_> {
-        Some(AsJson(value))
+    fn to_json(&self) -> JsonValue<'_> {
+        JsonValue::Float(*self)
     }
 }

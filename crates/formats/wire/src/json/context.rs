@@ -78,7 +78,7 @@ impl SeenFields {
 /// The errors are kept here and not in serde's errors, because serde's carry a position in
 /// the text that Mesos does not report, and because missing fields are reported together.
 #[derive(Debug, Default)]
-pub struct ReadContext {
+pub(super) struct ReadContext {
     pub(super) path: FieldPath,
     mismatch: Option<String>,
     pub(super) missing: Vec<String>,

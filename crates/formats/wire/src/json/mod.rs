@@ -16,20 +16,22 @@
 
 mod codec;
 mod context;
+mod place;
 mod read;
 mod write;
 
 use std::borrow::Cow;
 
-use serde::de::{DeserializeSeed, IgnoredAny, MapAccess};
-use serde::ser::SerializeMap;
+use serde::de::{DeserializeSeed, IgnoredAny};
 
-pub(crate) use context::{FieldPath, MISSING_REPORTED_MAX, missing_fields_text};
-pub use context::{ReadContext, SeenFields};
+pub(crate) use context::{FieldPath, MISSING_REPORTED_MAX, SeenFields, missing_fields_text};
+pub(crate) use place::JsonObject;
 pub use read::deserialize;
 pub use write::AsJson;
 
-use codec::{Blob, Bool, EnumOf, F64, I32, I64, MessageOf, Text, U32, U64};
+use codec::{Element, JsonValue, TargetField};
+use context::ReadContext;
+use place::{Entries, EntryWriter, EnumList, FieldReader};
 
 use crate::message::{WireEnum, WireMessage};
 use crate::required::{FieldShape, Occurs, Shape};
@@ -58,17 +60,22 @@ const NEAR_CHARS_MAX: usize = 200;
 /// # Errors
 /// When the text is not JSON, a value does not fit its field, or a required field is missing.
 pub fn from_slice<M: WireMessage>(bytes: &[u8]) -> Result<M, JsonError> {
-    let mut cx = ReadContext::default();
     let mut message = M::default();
+    read_into(&mut message, bytes)?;
+    Ok(message)
+}
+
+fn read_into(message: &mut dyn JsonObject, bytes: &[u8]) -> Result<(), JsonError> {
+    let mut cx = ReadContext::default();
     let mut reader = serde_json::Deserializer::from_slice(bytes);
-    let read = read::RootVisitor::new(&mut message, &mut cx)
+    let read = read::RootVisitor::new(message, &mut cx)
         .deserialize(&mut reader)
         .and_then(|()| reader.end());
     let recorded_error = cx.into_error_text();
     // A missing required field is recorded without stopping the read, so a successful read can still have an error.
     let Err(error) = read else {
         return match recorded_error {
-            None => Ok(message),
+            None => Ok(()),
             Some(text) => Err(JsonError::Mismatch(text)),
         };
     };
@@ -87,7 +94,12 @@ pub fn from_slice<M: WireMessage>(bytes: &[u8]) -> Result<M, JsonError> {
 /// Writes a message as compact JSON.
 #[must_use]
 pub fn to_vec<M: WireMessage>(message: &M) -> Vec<u8> {
-    serde_json::to_vec(&AsJson(message)).expect("writing to memory and string keys cannot fail")
+    write_object(message)
+}
+
+fn write_object(message: &dyn Entries) -> Vec<u8> {
+    serde_json::to_vec(&JsonValue::Object(message))
+        .expect("writing to memory and string keys cannot fail")
 }
 
 fn syntax_error(bytes: &[u8], error: &serde_json::Error) -> JsonError {
@@ -107,6 +119,10 @@ fn syntax_error(bytes: &[u8], error: &serde_json::Error) -> JsonError {
             .take(NEAR_CHARS_MAX)
             .collect(),
     }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// Lets serde read and write a message inside other values, in the same mapping.

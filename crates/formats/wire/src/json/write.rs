@@ -1,11 +1,10 @@
-//! The JSON writer of Mesos messages: the functions that the generated code calls for fields of any type.
+//! The JSON writer of Mesos messages.
 
-use std::collections::BTreeMap;
-use std::marker::PhantomData;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::ser::{Serialize, SerializeMap, SerializeSeq, Serializer};
 
-use serde::ser::{Serialize, SerializeMap, Serializer};
-
-use super::codec::FieldCodec;
+use super::codec::JsonValue;
 use crate::message::WireMessage;
 
 /// A message in its JSON form, for any serializer.
@@ -14,65 +13,42 @@ pub struct AsJson<'a, M>(pub &'a M);
 
 impl<M: WireMessage> Serialize for AsJson<'_, M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        self.0.write_fields(&mut map)?;
-        map.end()
+        JsonValue::Object(self.0).serialize(serializer)
     }
 }
 
-struct ListAsJson<'a, C: FieldCodec>(&'a [C::Output]);
-
-impl<C: FieldCodec> Serialize for ListAsJson<'_, C> {
+impl Serialize for JsonValue<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter().filter_map(|value| C::to_json(value)))
+        // The first error; nothing is written after it.
+        let mut result = Ok(());
+        match *self {
+            Self::Text(text) => serializer.serialize_str(text),
+            Self::Blob(bytes) => serializer.serialize_str(&STANDARD.encode(bytes)),
+            Self::Bool(value) => serializer.serialize_bool(value),
+            Self::Signed(value) => serializer.serialize_i64(value),
+            Self::Unsigned(value) => serializer.serialize_u64(value),
+            Self::Float(value) if value.is_finite() => serializer.serialize_f64(value),
+            Self::Float(value) if value.is_nan() => serializer.serialize_str("NaN"),
+            Self::Float(value) if value > 0.0 => serializer.serialize_str("Infinity"),
+            Self::Float(_) => serializer.serialize_str("-Infinity"),
+            Self::Object(entries) => {
+                let mut map = serializer.serialize_map(None)?;
+                entries.write_entries(&mut |key, value| {
+                    if result.is_ok() {
+                        result = map.serialize_entry(key, &value);
+                    }
+                });
+                result.and_then(|()| map.end())
+            }
+            Self::List(entries) => {
+                let mut list = serializer.serialize_seq(None)?;
+                entries.write_entries(&mut |_, value| {
+                    if result.is_ok() {
+                        result = list.serialize_element(&value);
+                    }
+                });
+                result.and_then(|()| list.end())
+            }
+        }
     }
-}
-
-struct MapAsJson<'a, C: FieldCodec>(&'a BTreeMap<String, C::Output>, PhantomData<C>);
-
-impl<C: FieldCodec> Serialize for MapAsJson<'_, C> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let entries = self.0.iter();
-        serializer.collect_map(entries.filter_map(|(k, value)| Some((k, C::to_json(value)?))))
-    }
-}
-
-pub(super) fn value<C: FieldCodec, M: SerializeMap>(
-    field: &'static str,
-    value: &C::Output,
-    map: &mut M,
-) -> Result<(), M::Error> {
-    match C::to_json(value) {
-        Some(value) => map.serialize_entry(field, &value),
-        None => Ok(()),
-    }
-}
-
-/// Writes a proto3 field with implicit presence, unless it has its default value.
-pub(super) fn implicit<C: FieldCodec<Output: PartialEq>, M: SerializeMap>(
-    field: &'static str,
-    content: &C::Output,
-    map: &mut M,
-) -> Result<(), M::Error> {
-    if *content == C::Output::default() {
-        Ok(())
-    } else {
-        value::<C, M>(field, content, map)
-    }
-}
-
-pub(super) fn list<C: FieldCodec, M: SerializeMap>(
-    field: &'static str,
-    values: &[C::Output],
-    map: &mut M,
-) -> Result<(), M::Error> {
-    map.serialize_entry(field, &ListAsJson::<C>(values))
-}
-
-pub(super) fn map_field<C: FieldCodec, M: SerializeMap>(
-    field: &'static str,
-    values: &BTreeMap<String, C::Output>,
-    map: &mut M,
-) -> Result<(), M::Error> {
-    map.serialize_entry(field, &MapAsJson::<C>(values, PhantomData))
 }
