@@ -189,7 +189,8 @@ def use_and_events(shell: Shell) -> None:
     machine = shell.json("regency top")["agents"][0]["machine"]
     assert 0 < machine["total"]["memUsed"] < machine["total"]["mem"] and machine["diskUsed"] > 0, machine
     assert re.search(r"marathon +connected +2 ", shell.ok("regency frameworks"))
-    short = re.search(r"web\.[0-9a-f]{8}", shell.ok("regency top"))[0]
+    assert all(it["id"] in shell.ok("regency top") for it in tasks), "a pipe gets whole ids"
+    short = "web." + tasks[0]["id"].removeprefix("web.instance-")[:8]
     assert shell.ok(f"regency service logs web {short} --tail 2") == "4\n5\n"
     assert shell.ok(f"regency service logs web {short[4:10]} --tail 1") == "5\n"
     assert shell.ok(f"regency ps {short}").count("running") == 1

@@ -5,13 +5,14 @@ use std::process::ExitCode;
 
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use regency_api::routes;
 use regency_api::usage::{Consumption, Usage};
-use regency_api::{routes, short_id};
 
 use super::QueryFlags;
 use super::execute::{block_on, print};
 use super::request::send;
 use super::table::table;
+use super::terminal::{agent_name, task_name};
 
 /// Number of tasks in the table without `--limit`.
 const DEFAULT_LIMIT: usize = 20;
@@ -93,7 +94,7 @@ fn report(usage: &Usage, flags: &Flags) -> String {
 fn machines_table(usage: &Usage) -> String {
     let machine_rows = usage.agents.iter().filter_map(|agent| {
         let machine = agent.machine?;
-        let id = short_id::agent(&agent.id).to_owned();
+        let id = agent_name(&agent.id).to_owned();
         let [id, host, cpus, mem] = row(id, &agent.hostname, machine.total);
         let disk = format!(
             "{:.0} of {:.0}",
@@ -110,7 +111,7 @@ fn machines_table(usage: &Usage) -> String {
 
 fn task_sums_table(usage: &Usage) -> String {
     let task_sum_rows = usage.agents.iter().map(|agent| {
-        let id = short_id::agent(&agent.id).to_owned();
+        let id = agent_name(&agent.id).to_owned();
         match &agent.error {
             None => row(id, &agent.hostname, agent.total),
             Some(error) => [
@@ -135,7 +136,7 @@ fn largest_tasks_table(usage: &Usage, flags: &Flags) -> String {
     let task_rows = tasks
         .iter()
         .take(limit)
-        .map(|(it, host)| row(short_id::task(&it.id), host, it.total));
+        .map(|(it, host)| row(task_name(&it.id), host, it.total));
     let mut text = table(["task", "host", "cpus", "memory, MiB"], task_rows);
     if tasks.len() > limit {
         text += &format!("\n and {} more; see --limit", tasks.len() - limit);

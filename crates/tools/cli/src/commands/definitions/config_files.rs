@@ -27,7 +27,7 @@ enum ConfigFileError {
     Unreadable(PathBuf, io::Error),
     #[error("{0:?} is a directory or a special file; 'from' takes one regular file")]
     NotRegular(PathBuf),
-    #[error("{0:?} is not UTF-8; fetch binary files instead")]
+    #[error("{0:?} is not UTF-8; save a text as UTF-8, or fetch a binary file instead")]
     NotText(PathBuf),
     #[error("{0:?} is too large: all files together may have {max} bytes; fetch large files instead", max = TEXT_BYTES_MAX)]
     TooLarge(PathBuf),
