@@ -13,7 +13,7 @@ const WRITE: &str = "REGENCY_WRITE_DOCS";
 const SHARED_MIN: usize = 6;
 
 const HEAD: &str = "\
-<!-- Generated: REGENCY_WRITE_DOCS=1 cargo test -p regency --bin regency reference -->
+<!-- Generated: REGENCY_WRITE_DOCS=1 cargo test --workspace --lib reference -->
 # Commands and flags
 
 Every command of `regency`, with the text of its `--help`. Flags that many commands have are described once, under
