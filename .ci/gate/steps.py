@@ -18,7 +18,8 @@ REQUIRE_A_TEST = "awk '{ print } /^test result: ok. [1-9]/ { ran = 1 } END { exi
 CACHE = "python3 -B .ci/gate/dependency_cache.py"
 NGINX_ON_PATH = "PATH=$PATH:$PWD/target/tools/nginx/usr/sbin"
 EXAMPLE_PAGES = ("README.md", "docs/capacity/clusters.md", "docs/workloads/deploying-from-ci.md")
-ENGINE_MODELS = "services::model::"
+MODEL_TEST = "model::"
+DOCKER_TESTS = "containers::docker::"
 # The ignored tests of `end_to_end` that only the soak runs.
 SOAK_TESTS = ("on_an_idle_machine", "a_starved_leader", "ten_thousand_runs", "released::", "stopped_masters::")
 
@@ -56,7 +57,7 @@ def stages() -> list[Stage]:
         [[_build()], [_format(), _conventions(), _get_linters(), _lint(), _get_programs()]],
         [[_warnings(), _simulations()], [_get_monitoring(), _monitoring()]],
         [[_tests()]],
-        [[_root_tests()], [_interface(), _manual(), _chaos(), _power_loss()]],
+        [[_docker_tests()], [_root_tests()], [_interface(), _manual(), _chaos(), _power_loss()]],
     ]
 
 
@@ -133,9 +134,9 @@ def _simulations() -> Step:
     command = _script(
         cargo_test("--tests -- --ignored simulation::"),
         cargo_test("--test sim -- --ignored"),
-        cargo_test(f"--test end_to_end -- --ignored {ENGINE_MODELS}"),
+        cargo_test(f"--test end_to_end -- --ignored {MODEL_TEST}"),
     )
-    return Step("simulations", "workloads, the simulator, and the model with apps and jobs", command, 300, ("build",))
+    return Step("simulations", "workloads, the simulator and the model test", command, 300, ("build",))
 
 
 def _monitoring() -> Step:
@@ -161,15 +162,21 @@ def _tests() -> Step:
     return Step("tests", f"`{TESTS}`, as in the README", command, 600, ("build", "get-programs"))
 
 
+def _docker_tests() -> Step:
+    command = cargo_test(f"--test end_to_end -- --ignored --test-threads 1 {DOCKER_TESTS}")
+    missing = has.root() + has.control_groups() + has.programs("apt-get", "dpkg-deb")
+    return Step("docker-tests", "tasks in Docker", command, 240, ("build", "get-programs"), missing)
+
+
 def _root_tests() -> Step:
-    skipped = " ".join(f"--skip {name}" for name in (*SOAK_TESTS, ENGINE_MODELS))
+    skipped = " ".join(f"--skip {name}" for name in (*SOAK_TESTS, MODEL_TEST, DOCKER_TESTS))
     command = _script(
         cargo_test(f"--test end_to_end -- --ignored --test-threads 1 {skipped}"),
         cargo_test("--test agents -- --ignored --test-threads 1"),
     )
     missing = has.root() + has.control_groups() + has.programs("apt-get", "dpkg-deb", "objcopy", "readelf")
-    description = "full disks, the Debian package, limits of containers, Docker"
-    return Step("root-tests", description, command, 360, ("build", "get-programs"), missing)
+    description = "full disks, the Debian package, limits of containers"
+    return Step("root-tests", description, command, 240, ("build", "get-programs"), missing)
 
 
 def _interface() -> Step:

@@ -6,23 +6,28 @@ use std::time::Duration;
 use regency_chaos_tests::model::{N_STEPS_MAX, campaign, history, trace_of};
 use regency_testkit::prerequisites::setting;
 
-fn plan(n_seeds: u64, seconds_max: u64) -> campaign::Plan {
-    campaign::Plan {
+fn assert_rules_hold(n_seeds: u64) -> campaign::Report {
+    let report = campaign::run(campaign::Plan {
         from: setting::<u64>("REGENCY_MODEL_FROM", 0),
         n_seeds: setting::<u64>("REGENCY_MODEL_SEEDS", n_seeds),
         n_threads: std::thread::available_parallelism().map_or(1, |n| n.get()),
-        time_max: Duration::from_secs(seconds_max),
+        time_max: Duration::MAX,
+    });
+    if let Some(found) = &report.found {
+        panic!("{}", campaign::explain(found));
     }
+    report
 }
 
 #[test]
 fn histories_of_failures_keep_every_rule_and_heal() {
-    // Enough for every fault to occur; takes a few seconds.
-    let report = campaign::run(plan(5_000, u64::MAX));
-    if let Some(found) = &report.found {
-        panic!("{}", campaign::explain(found));
-    }
-    let missing = report.coverage.missing();
+    assert_rules_hold(300);
+}
+
+#[test]
+#[ignore = "a campaign of .ci/run"]
+fn the_rules_hold_in_histories_that_reach_every_fault() {
+    let missing = assert_rules_hold(5_000).coverage.missing();
     assert!(missing.is_empty(), "never happened: {missing:?}");
 }
 

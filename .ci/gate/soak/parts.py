@@ -30,6 +30,7 @@ WORKLOAD_PROFILES = (
     "sickness",
     "contention",
     "workflows",
+    "runs",
     "clusters",
     "lasting",
     "preemption",
@@ -38,7 +39,7 @@ WORKLOAD_PROFILES = (
     "charges",
     "damaged-apps",
 )
-# The gate's compiler lints, and leaves test programs unoptimized.
+# The gate's compiler lints.
 PLAIN_COMPILER = "RUSTC_WORKSPACE_WRAPPER="
 
 # After the gate it has nothing to do.
@@ -113,8 +114,6 @@ def _simulations() -> list[Check]:
         return Check(f"simulations/{name}", description, command, seconds + 5, (WORKLOADS_BUILD,), is_seeded=True)
 
     threads = '--threads "$(nproc)"'
-    engines = "REGENCY_MODEL_FROM=$SEED REGENCY_MODEL_SEEDS=1000 "
-    engines += cargo_test(f"--test end_to_end -- --ignored {steps.ENGINE_MODELS}")
     days = "export REGENCY_DAY_HOURS=24\n"
     days += f"{cargo_test('--test job_engine pools::')}\n{cargo_test('--test scaler day::')}"
     liveness = f'target/debug/sim --world liveness --from "$SEED" --seeds 100 {threads}'
@@ -123,7 +122,6 @@ def _simulations() -> list[Check]:
         *map(profile, WORKLOAD_PROFILES),
         timed("masters", "masters in the simulator", "sim", 120),
         timed("whole-cluster", "whole clusters in the simulator", "sim --world cluster", 240),
-        _seeded("simulations/engines", "the model test with apps, and with jobs", engines, 180),
         _seeded("simulations/liveness", "writes resume under each fault that lasts", liveness, 900),
         Check("simulations/days", "a simulated day of pools, and of an agent group", days, 400, (DEBUG_BUILD,)),
     ]

@@ -102,7 +102,7 @@ fn try_mutants(plan: Plan, only: &str, traced: bool) -> ExitCode {
         );
         return ExitCode::FAILURE;
     }
-    let all = [Suite::Model, Suite::JobModel, Suite::ModelItself]
+    let all = [Suite::Model, Suite::ModelItself]
         .into_iter()
         .flat_map(Mutant::for_suite);
     let results = mutants::run(plan, all.filter(|mutant| mutant.name().contains(only)));

@@ -2,7 +2,6 @@
 //! this goes through protobuf, which is tested there.
 
 use bytes::Bytes;
-use prost::Message as _;
 use regency_agent_core as agent;
 use regency_agent_core::message::{GroupMember, Report};
 use regency_agent_core::{AgentMessage, MasterMessage};
@@ -13,8 +12,6 @@ use regency_leader_core::session::message::{
 use regency_state::model::ExecutorKey;
 use regency_state::{ExecutorExit, ReportedExecutor, ReportedUpdate, TaskReport};
 use regency_types::{DurationMs, ExecutorId, FrameworkId, TaskId, TaskKey};
-use regency_wire::v1::{DurationInfo, TaskInfo, TaskStatus, task_status};
-use regency_workload::framework::JOBS;
 
 use super::connection::{PING_INTERVAL, PING_TIMEOUT};
 
@@ -115,30 +112,19 @@ fn command(instruction: Instruction) -> agent::Command {
             framework,
             task_info,
             executor,
-        } => {
-            // The other frameworks of the model do not encode their tasks.
-            let info = match JOBS.has_id(launch.task.framework.as_str()) {
-                true => TaskInfo::decode(task_info.clone()).expect("the engine encoded it"),
-                false => TaskInfo::default(),
-            };
-            let duration = |it: DurationInfo| DurationMs(it.nanoseconds.unsigned_abs() / 1_000_000);
-            agent::Command::Launch {
-                killing_state: killing_state(&launch.task.framework),
-                id: launch_id(launch),
-                framework_info: framework.info,
-                task_info,
-                kill_grace: info
-                    .kill_policy
-                    .and_then(|it| it.grace_period)
-                    .map(duration),
-                health: None,
-                check: None,
-                max_completion: info.max_completion_time.map(duration),
-                members: Vec::new(),
-                executor: executor.map(instance),
-                defect: None,
-            }
-        }
+        } => agent::Command::Launch {
+            killing_state: killing_state(&launch.task.framework),
+            id: launch_id(launch),
+            framework_info: framework.info,
+            task_info,
+            kill_grace: None,
+            health: None,
+            check: None,
+            max_completion: None,
+            members: Vec::new(),
+            executor: executor.map(instance),
+            defect: None,
+        },
         Instruction::LaunchGroup {
             executor,
             framework,
@@ -247,31 +233,10 @@ fn report(report: &Report) -> TaskReport {
         head: head.map(|head| ReportedUpdate {
             uuid: head.uuid,
             state: head.state,
-            status: match JOBS.has_id(report.id.key.framework.as_str()) {
-                true => status(head),
-                false => Bytes::from_static(b"status"),
-            },
+            status: Bytes::from_static(b"status"),
         }),
         latest_state: report.latest_state,
     }
-}
-
-/// The parts of an update that the job engine reads.
-fn status(update: &agent::Update) -> Bytes {
-    let reason = match update.reason {
-        Some(agent::Reason::MaxCompletionTimeReached) => {
-            Some(task_status::Reason::MaxCompletionTimeReached)
-        }
-        Some(agent::Reason::AgentDraining) => Some(task_status::Reason::AgentDraining),
-        _ => None,
-    };
-    let status = TaskStatus {
-        message: update.message.clone(),
-        reason: reason.map(|it| it as i32),
-        timestamp: Some(update.timestamp.0 as f64 / 1000.0),
-        ..TaskStatus::default()
-    };
-    status.encode_to_vec().into()
 }
 
 /// The end of an executor as the state reads it.

@@ -1,10 +1,8 @@
 //! A leader in the model test: its in-memory state, and its duties on top of the decisions of [`regency_leader_core`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use regency_allocator::Cycle;
-use regency_jobs::engine::WaitingRuns;
+use regency_allocator::{Cycle, Options};
 use regency_leader_core::agent_conflict::ContactHistory;
 use regency_leader_core::awaited_frameworks::AwaitedFrameworks;
 use regency_leader_core::decline_history::DeclineHistory;
@@ -16,9 +14,8 @@ use regency_leader_core::resumption::Resumption;
 use regency_leader_core::retries::{Retries, Subject};
 use regency_leader_core::{allocation, expiry};
 use regency_mutants::{Mutant, on};
-use regency_planner::Planner;
-use regency_scripted::planning::Workloads;
-use regency_services::engine::WaitingApps;
+use regency_planner::{AppDemands, Inputs, Planner, RunDemands};
+use regency_scripted::planning::issue;
 use regency_state::model::{LeaderChangeReason, LeaderChangeStages};
 use regency_state::{Command, ExpireFilters, State};
 use regency_types::{
@@ -37,15 +34,6 @@ pub struct OpenStream {
     pub stream: StreamId,
     /// Offers sent and not known to have ended.
     pub offers: BTreeSet<OfferId>,
-}
-
-/// What waited in the engines' last rounds, with the catalogs of the last allocation.
-#[derive(Debug, Default)]
-pub(super) struct EngineDemands {
-    pub(super) apps: regency_services::Catalog,
-    pub(super) waiting_apps: Option<Arc<WaitingApps>>,
-    pub(super) jobs: regency_jobs::Catalog,
-    pub(super) waiting_runs: WaitingRuns,
 }
 
 /// One term of leadership.
@@ -78,8 +66,6 @@ pub struct Leader {
     pub turns: DeclineHistory,
     /// The planner of the allocation duty.
     pub planner: Planner,
-    /// What the engines have last reported to it.
-    pub(super) demands: EngineDemands,
     /// The recovery progress since this leader began, until it is recorded.
     pub resumption: Option<Resumption>,
     /// The periods in which this leader could not receive from agents.
@@ -112,7 +98,6 @@ impl Leader {
             retries: Retries::default(),
             held_offers: HeldOffers::default(),
             planner: Planner::default(),
-            demands: EngineDemands::default(),
             turns: DeclineHistory::new(DECLINES_MAX),
             listening: ListeningGaps::new(now_ms),
             reported_ms: now_ms,
@@ -232,19 +217,15 @@ impl Leader {
             now,
             seed: self.term.0.wrapping_mul(1 << 32).wrapping_add(self.cycles),
         };
-        self.demands.apps.advance(&self.state);
-        self.demands.jobs.advance(&self.state);
-        let workloads = Workloads {
+        let inputs = Inputs {
             state: &self.state,
-            apps: &self.demands.apps,
-            waiting_apps: self.demands.waiting_apps.as_deref(),
-            jobs: &self.demands.jobs,
-            waiting_runs: &self.demands.waiting_runs,
             is_attached: &|agent| attached.contains(agent),
+            apps: Some(AppDemands::default()),
+            runs: Some(RunDemands::default()),
         };
-        let plan = workloads.plan(&mut self.planner, view, cycle);
+        let plan = self.planner.plan(inputs, view, &Options::default(), cycle);
         self.turns.record_offers(&plan.offers);
-        workloads.commands(plan, self.state.wall(), timeout)
+        issue(&self.state, plan.offers, timeout).collect()
     }
 
     /// The duty that sends updates again: of which tasks, to which stream.

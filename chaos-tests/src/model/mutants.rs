@@ -3,10 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use regency_mutants::{Mutant, Suite, select};
+use regency_mutants::{Mutant, select};
 
 use super::campaign::{self, Plan};
-use super::jobs;
 use super::run::FailingSeed;
 
 /// The result for one mutant.
@@ -27,10 +26,7 @@ pub struct MutantResult {
 pub fn run(plan: Plan, mutants: impl Iterator<Item = Mutant>) -> Vec<MutantResult> {
     let hunts = mutants.map(|mutant| {
         select(Some(mutant));
-        let report = match mutant.suite() {
-            Suite::JobModel => campaign::run_with(plan, jobs::outcome),
-            _ => campaign::run(plan),
-        };
+        let report = campaign::run(plan);
         select(None);
         MutantResult {
             mutant,
@@ -42,18 +38,10 @@ pub fn run(plan: Plan, mutants: impl Iterator<Item = Mutant>) -> Vec<MutantResul
     hunts.collect()
 }
 
-/// The shrunk history that found the defect; of histories with jobs, only the violation.
+/// The shrunk history that found the defect.
 #[must_use]
 pub fn explain(hunt: &MutantResult) -> Option<String> {
     let found = hunt.found.as_ref()?;
-    if hunt.mutant.suite() == Suite::JobModel {
-        let name = hunt.mutant.name();
-        let failure = &found.failure;
-        return Some(format!(
-            "{name}: seed {} breaks {}: {}",
-            found.seed, failure.invariant, failure.what
-        ));
-    }
     select(Some(hunt.mutant));
     let text = campaign::explain(found);
     select(None);

@@ -85,7 +85,7 @@ pub fn trace_of(seed: u64, ops: &[Op]) -> Vec<String> {
 }
 
 /// Runs a history, and returns the rule that it breaks or its panic.
-pub(super) fn failure_of(history: impl FnOnce() -> CheckResult) -> Option<Failure> {
+fn failure_of(history: impl FnOnce() -> CheckResult) -> Option<Failure> {
     catch_panics();
     PANIC.set(Some(None));
     let result = catch_unwind(AssertUnwindSafe(history));

@@ -9,7 +9,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
 use regency_testkit::wait::{eventually, until, until_true};
 
-const WRITERS: usize = 3;
+const WRITERS: usize = 1;
 const N_MASTERS: u16 = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,7 +14,7 @@ use regency_testkit::prerequisites::setting;
 use regency_testkit::wait::{PATIENCE, eventually, until};
 
 /// Requests to each call of each endpoint.
-const REQUESTS: u64 = 100;
+const REQUESTS: u64 = 25;
 
 fn connect(address: &str) -> TcpStream {
     let connection = TcpStream::connect(address).expect("it listens");

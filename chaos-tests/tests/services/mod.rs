@@ -1,5 +1,5 @@
-//! Tests of services: the engine in the model test, and the Marathon API (`/v2`) with real
-//! processes. Tests with third-party clients are in `chaos-tests/clients/marathon`.
+//! Tests of services: the Marathon API (`/v2`) with real processes. Tests with third-party clients are in
+//! `chaos-tests/clients/marathon`.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -10,5 +10,4 @@ mod checks;
 mod cli;
 pub(crate) mod client;
 mod jobs;
-mod model;
 mod monitoring;

@@ -14,8 +14,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub enum Suite {
     /// The model test in `chaos-tests`: decisions of masters and agents, over a correct log.
     Model,
-    /// The model test with jobs: the job engine, its requests and its transactions.
-    JobModel,
     /// The model test, for defects in its own models of the log, of a leader's runtime and of an agent's disk.
     ModelItself,
     /// The simulator, `chaos-tests/simulations/sim`: replication and its disks.
@@ -24,7 +22,7 @@ pub enum Suite {
     Cluster,
     /// The simulator's check of liveness: the rules that replace a leader, and the health of members.
     Liveness,
-    /// The simulation of workloads, `chaos-tests/simulations/scripted`: services, planner, scaling and routing.
+    /// The simulation of workloads, `chaos-tests/simulations/scripted`: services, jobs, planner, scaling and routing.
     Workloads,
 }
 
@@ -220,28 +218,6 @@ mutants! {
         /// Two changes of one task share an entry.
         BatchHidesEvent,
     }
-    JobModel {
-        /// The last handled due time is not moved when its run is created.
-        DueTimeNotRecorded,
-        /// Of several due times only the last starts, although all should.
-        OnlyLatestDueTime,
-        /// Schedules fire by a clock that the other masters disagree with.
-        FireWithoutAgreedClock,
-        /// A run waits only for its first dependency.
-        IgnoreSecondParent,
-        /// An attempt that exits with 0 after its timeout is a success.
-        LateSuccessCounts,
-        /// Writes of jobs are not checked against the head document.
-        HeadNotChecked,
-        /// A lost attempt is repeated without using a retry.
-        RelaunchLostAttempt,
-        /// A repeated submission is not recognised.
-        SubmissionNotRemembered,
-        /// A run launches more tasks than its parallelism.
-        IgnoreParallelism,
-        /// An unfinished run reserves no room in the store.
-        RunReservesNothing,
-    }
     ModelItself {
         /// An agent acts on a command before persisting it.
         ActBeforeSync,
@@ -352,6 +328,28 @@ mutants! {
         LostIsEnded,
         /// A crash loop is no longer listed once its failures are minutes apart.
         SlowCrashLoopIsSilent,
+
+        // Jobs.
+        /// The last handled due time is not moved when its run is created.
+        DueTimeNotRecorded,
+        /// Of several due times only the last starts, although all should.
+        OnlyLatestDueTime,
+        /// Schedules fire by a clock that the other masters disagree with.
+        FireWithoutAgreedClock,
+        /// A run waits only for its first dependency.
+        IgnoreSecondParent,
+        /// An attempt that exits with 0 after its timeout is a success.
+        LateSuccessCounts,
+        /// Writes of jobs are not checked against the head document.
+        HeadNotChecked,
+        /// A lost attempt is repeated without using a retry.
+        RelaunchLostAttempt,
+        /// A repeated submission is not recognised.
+        SubmissionNotRemembered,
+        /// A run launches more tasks than its parallelism.
+        IgnoreParallelism,
+        /// An unfinished run reserves no room in the store.
+        RunReservesNothing,
 
         // The planner.
         /// Other work goes before an instance that returns to its volume.

@@ -3,7 +3,7 @@
 //!
 //! - [`cluster`], [`jobs`] and [`pools`] are fixtures, each built on the one before.
 //! - [`simulation`] runs random histories of all features together.
-//! - [`builtin`], [`service_engine`], [`job_engine`], [`service_rules`] and [`shrink`] are shared with the model test.
+//! - [`planning`] and [`shrink`] are shared with the model test.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -14,7 +14,6 @@ pub mod jobs;
 pub mod planning;
 pub mod pools;
 pub mod service_engine;
-pub mod service_rules;
 pub mod shrink;
 pub mod simulation;
 mod violation;

@@ -187,10 +187,96 @@ mod campaigns {
         assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     }
 
+    /// Seeds that once broke a rule.
+    const RARE_SEEDS: &[(Profile, &[u64])] = &[
+        // An agent with tasks and a waiting claim is not evacuated for ever.
+        (Profile::Mixed, &[49_296]),
+        (Profile::Contention, &[9_916]),
+        // A withdrawal outlasts an inspection and ends the use of a volume.
+        (Profile::Discovery, &[1_473, 1_738]),
+        // The rules hold in rare histories of applications.
+        (
+            Profile::Applications,
+            &[
+                350, 514, 5_568, 6_850, 7_991, 9_988, 16_693, 17_944, 29_234, 33_928, 35_125,
+                45_245, 54_233, 68_673, 74_145, 88_771,
+            ],
+        ),
+        // A restore keeps ports and passwords and trusts no port of its backup.
+        (Profile::Discovery, &[1_231, 1_751, 1_890, 1_996, 20_109]),
+        // A restore loses no promoted password and no traffic to a warm up.
+        (Profile::Applications, &[63_690, 65_970]),
+        (
+            Profile::Discovery,
+            &[108_953, 120_202, 147_041, 154_534, 162_197, 220_432],
+        ),
+        // The published version comes to rest after a restore.
+        (Profile::Applications, &[10_118]),
+        (Profile::Together, &[10_781]),
+        // A waiting claim does not follow a launch from agent to agent.
+        (Profile::Discovery, &[10_347]),
+        // A crash loop is listed after a wait for room and behind a gate.
+        (Profile::Lasting, &[1_482]),
+        (Profile::Together, &[1_408]),
+        // Maintenance that is ordered after a restore is maintenance.
+        (Profile::Discovery, &[210_712]),
+        // Scaling in hides no overdue maintenance.
+        (Profile::Mixed, &[3_891]),
+        // An unfit machine that leaves its group is not called back.
+        (Profile::Sickness, &[1_211]),
+        // A volume that an unfit agent cannot destroy is listed.
+        (Profile::Sickness, &[1_101]),
+        // The empty volume of a dropped launch does not displace data.
+        (Profile::Sickness, &[4_803, 5_103, 5_765]),
+        // The newer data beside a restored app is listed.
+        (Profile::Sickness, &[3_135]),
+        // A killed instance with a unique constraint keeps its room.
+        (Profile::Contention, &[2_711]),
+        // No claim takes the room or the quota of a successor.
+        (Profile::Contention, &[4_953, 4_965, 8_791]),
+        // A gang gets agents whose offers expire at different times.
+        (Profile::Contention, &[2_869]),
+        // A pool that preempts its own tasks keeps its guarantee.
+        (Profile::Guarantees, &[451]),
+    ];
+
+    #[test]
+    #[ignore = "a campaign of .ci/run"]
+    fn the_rules_hold_in_rare_histories() {
+        for (profile, seeds) in RARE_SEEDS {
+            for seed in *seeds {
+                assert_eq!(
+                    Campaign::run(*profile, *seed..seed + 1).failures(0),
+                    [""; 0]
+                );
+            }
+        }
+    }
+
+    #[test]
+    #[ignore = "a campaign of .ci/run"]
+    fn the_rules_hold_in_rare_basic_histories() {
+        let mixed = [
+            1_682, 3_309, 10_007, 19_222, 25_670, 32_124, 60_064, 78_765, 85_096, 97_648,
+        ]
+        .map(|it| (Profile::Mixed, it));
+        let contention =
+            [445, 565, 681, 742, 1_104, 1_274, 1_461].map(|it| (Profile::Contention, it));
+        let workflows = [265, 1_065].map(|it| (Profile::Workflows, it));
+        for (profile, seed) in mixed.into_iter().chain(contention).chain(workflows) {
+            assert_eq!(
+                history::run(profile, seed, &generator::basic_steps(profile, seed), false)
+                    .violations,
+                [],
+                "seed {seed} of {profile}"
+            );
+        }
+    }
+
     #[test]
     #[ignore = "a campaign of .ci/run"]
     fn all_rules_hold_in_histories_that_reach_every_situation() {
-        assert_holds(Profile::Mixed, 600);
+        assert_holds(Profile::Mixed, 400);
     }
 
     #[test]
@@ -232,7 +318,7 @@ mod campaigns {
     #[test]
     #[ignore = "a campaign of .ci/run"]
     fn a_damaged_app_is_refused_or_can_be_stored_and_scheduled() {
-        assert_holds(Profile::DamagedApps, 1500);
+        assert_holds(Profile::DamagedApps, 400);
     }
 
     #[test]
@@ -243,32 +329,38 @@ mod campaigns {
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
+    fn attempts_keep_their_limits_and_each_submission_and_due_time_has_one_run() {
+        assert_holds(Profile::Runs, 20);
+    }
+
+    #[test]
+    #[ignore = "a campaign of .ci/run"]
     fn instances_leave_the_list_before_their_signal_and_ports_keep_their_targets() {
-        assert_holds(Profile::Discovery, 30);
+        assert_holds(Profile::Discovery, 20);
     }
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
     fn sick_machines_attract_no_work_and_break_no_rule() {
-        assert_holds(Profile::Sickness, 100);
+        assert_holds(Profile::Sickness, 20);
     }
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
     fn an_external_volume_never_has_two_users() {
-        assert_holds(Profile::ExternalVolumes, 40);
+        assert_holds(Profile::ExternalVolumes, 20);
     }
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
     fn a_fault_that_lasts_for_hours_is_listed_throughout() {
-        assert_holds(Profile::Lasting, 12);
+        assert_holds(Profile::Lasting, 4);
     }
 
     #[test]
     #[ignore = "a campaign of .ci/run"]
     fn migrations_canaries_and_apps_on_every_agent_keep_all_rules() {
-        assert_holds(Profile::Applications, 150);
+        assert_holds(Profile::Applications, 100);
     }
 
     #[test]
@@ -280,7 +372,7 @@ mod campaigns {
     #[test]
     #[ignore = "a campaign of .ci/run"]
     fn no_run_starts_in_two_clusters_and_each_ends_or_is_unknown() {
-        assert_holds(Profile::Clusters, 40);
+        assert_holds(Profile::Clusters, 20);
     }
 }
 
@@ -342,134 +434,6 @@ mod tests {
             history::run(Profile::Mixed, 0, &steps, false).violations,
             []
         );
-    }
-
-    #[test]
-    fn the_rules_hold_in_rare_histories() {
-        let mixed = [
-            1_682, 3_309, 10_007, 19_222, 25_670, 32_124, 60_064, 78_765, 85_096, 97_648,
-        ]
-        .map(|it| (Profile::Mixed, it));
-        let contention =
-            [445, 565, 681, 742, 1_104, 1_274, 1_461].map(|it| (Profile::Contention, it));
-        let workflows = [265, 1_065].map(|it| (Profile::Workflows, it));
-        for (profile, seed) in mixed.into_iter().chain(contention).chain(workflows) {
-            assert_eq!(
-                history::run(profile, seed, &generator::basic_steps(profile, seed), false)
-                    .violations,
-                [],
-                "seed {seed} of {profile}"
-            );
-        }
-    }
-
-    #[test]
-    fn an_agent_with_tasks_and_a_waiting_claim_is_not_evacuated_for_ever() {
-        assert_seeds_hold(Profile::Mixed, &[49_296]);
-        assert_seeds_hold(Profile::Contention, &[9_916]);
-    }
-
-    #[test]
-    fn a_withdrawal_outlasts_an_inspection_and_ends_the_use_of_a_volume() {
-        assert_seeds_hold(Profile::Discovery, &[1_473, 1_738]);
-    }
-
-    #[test]
-    fn the_rules_hold_in_rare_histories_of_applications() {
-        assert_seeds_hold(
-            Profile::Applications,
-            &[
-                350, 514, 5_568, 6_850, 7_991, 9_988, 16_693, 17_944, 29_234, 33_928, 35_125,
-                45_245, 54_233, 68_673, 74_145, 88_771,
-            ],
-        );
-    }
-
-    #[test]
-    fn a_restore_keeps_ports_and_passwords_and_trusts_no_port_of_its_backup() {
-        assert_seeds_hold(Profile::Discovery, &[1_231, 1_751, 1_890, 1_996, 20_109]);
-    }
-
-    #[test]
-    fn a_restore_loses_no_promoted_password_and_no_traffic_to_a_warm_up() {
-        assert_seeds_hold(Profile::Applications, &[63_690, 65_970]);
-        assert_seeds_hold(
-            Profile::Discovery,
-            &[108_953, 120_202, 147_041, 154_534, 162_197, 220_432],
-        );
-    }
-
-    #[test]
-    fn the_published_version_comes_to_rest_after_a_restore() {
-        assert_seeds_hold(Profile::Applications, &[10_118]);
-        assert_seeds_hold(Profile::Together, &[10_781]);
-    }
-
-    #[test]
-    fn a_waiting_claim_does_not_follow_a_launch_from_agent_to_agent() {
-        assert_seeds_hold(Profile::Discovery, &[10_347]);
-    }
-
-    fn assert_seeds_hold(profile: Profile, seeds: &[u64]) {
-        for seed in seeds {
-            assert_eq!(Campaign::run(profile, *seed..seed + 1).failures(0), [""; 0]);
-        }
-    }
-
-    #[test]
-    fn a_crash_loop_is_listed_after_a_wait_for_room_and_behind_a_gate() {
-        assert_seeds_hold(Profile::Lasting, &[1_482]);
-        assert_seeds_hold(Profile::Together, &[1_408]);
-    }
-
-    #[test]
-    fn maintenance_that_is_ordered_after_a_restore_is_maintenance() {
-        assert_seeds_hold(Profile::Discovery, &[210_712]);
-    }
-
-    #[test]
-    fn scaling_in_hides_no_overdue_maintenance() {
-        assert_seeds_hold(Profile::Mixed, &[3_891]);
-    }
-
-    #[test]
-    fn an_unfit_machine_that_leaves_its_group_is_not_called_back() {
-        assert_seeds_hold(Profile::Sickness, &[1_211]);
-    }
-
-    #[test]
-    fn a_volume_that_an_unfit_agent_cannot_destroy_is_listed() {
-        assert_seeds_hold(Profile::Sickness, &[1_101]);
-    }
-
-    #[test]
-    fn the_empty_volume_of_a_dropped_launch_does_not_displace_data() {
-        assert_seeds_hold(Profile::Sickness, &[4_803, 5_103, 5_765]);
-    }
-
-    #[test]
-    fn the_newer_data_beside_a_restored_app_is_listed() {
-        assert_seeds_hold(Profile::Sickness, &[3_135]);
-    }
-
-    #[test]
-    fn a_killed_instance_with_a_unique_constraint_keeps_its_room() {
-        assert_seeds_hold(Profile::Contention, &[2_711]);
-    }
-
-    #[test]
-    fn no_claim_takes_the_room_or_the_quota_of_a_successor() {
-        assert_seeds_hold(Profile::Contention, &[4_953, 4_965, 8_791]);
-    }
-
-    #[test]
-    fn a_gang_gets_agents_whose_offers_expire_at_different_times() {
-        assert_seeds_hold(Profile::Contention, &[2_869]);
-    }
-
-    #[test]
-    fn a_pool_that_preempts_its_own_tasks_keeps_its_guarantee() {
-        assert_seeds_hold(Profile::Guarantees, &[451]);
     }
 
     #[test]

@@ -178,6 +178,16 @@ const fn floors(profile: Profile) -> Floors {
             ("a job is backfilled", 70),
             ("a run is retried", 110),
         ],
+        Profile::Runs => &[
+            ("R1: a failed attempt is repeated", 200),
+            ("R1: a lost attempt is replaced", 100),
+            ("R3: a process exits with 0 after its timeout", 100),
+            ("R4: a due time has its run", 300),
+            ("R5: a submission is recognized", 300),
+            ("a proposal is refused", 200),
+            ("the framework of jobs is torn down", 100),
+            ("the leader's clock is wrong", 200),
+        ],
         Profile::DamagedApps => &[
             ("a damaged app is refused", 290),
             ("a damaged app starts", 34),
@@ -197,6 +207,7 @@ const fn histories_min(profile: Profile) -> u64 {
         Profile::Contention
         | Profile::Discovery
         | Profile::Clusters
+        | Profile::Runs
         | Profile::Sickness
         | Profile::ExternalVolumes => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,

@@ -12,6 +12,10 @@ use crate::planning::MISSING_SECRET;
 
 /// The principal that takes all it can get.
 pub(super) const GREEDY_USER: &str = "eve";
+/// The principals that repeat one submission each, with their name as its idempotency key.
+pub(super) const CLIENTS: [&str; 5] = ["cam", "dee", "fay", "gus", "hal"];
+/// The time between the due times of any schedule.
+pub(super) const SCHEDULE_PERIOD_MS: u64 = 120_000;
 /// The group of all apps.
 pub(super) const APP_GROUP: &str = "/shop";
 /// The query of apps with `autoscale`. One instance carries a load of 1.
@@ -377,6 +381,11 @@ pub(super) struct WorkflowJob {
     pub(super) parents: Vec<(String, &'static str)>,
     /// That of its schedule, which is due every two minutes.
     pub(super) concurrency_policy: Option<&'static str>,
+    /// Whether its schedule starts all due times that it has missed.
+    #[serde(default)]
+    pub(super) catches_up: bool,
+    pub(super) parallelism: Option<u64>,
+    pub(super) timeout_seconds: Option<u64>,
 }
 
 impl WorkflowJob {
@@ -389,7 +398,13 @@ impl WorkflowJob {
         if let Some(policy) = self.concurrency_policy {
             job["schedules"] =
                 json!([{"id": "often", "cron": "*/2 * * * *", "concurrencyPolicy": policy}]);
+            if self.catches_up {
+                job["schedules"][0]["missedPolicy"] = json!("ALL");
+                job["schedules"][0]["startingDeadlineSeconds"] = json!(86_400);
+            }
         }
+        job["run"]["parallelism"] = json!(self.parallelism);
+        job["run"]["timeoutSeconds"] = json!(self.timeout_seconds);
         job
     }
 }

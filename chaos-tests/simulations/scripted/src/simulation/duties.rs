@@ -245,7 +245,8 @@ impl World {
         let round = engine.round(regency_jobs::engine::Inputs {
             is_attached: &|it| masters.leader.attached.contains(it),
             assignments: masters.leader.planner.assignments(),
-            ..job_engine::inputs(&masters.jobs, masters.now, self.wall)
+            is_wall_agreed: self.is_clock_agreed(),
+            ..job_engine::inputs(&masters.jobs, masters.now, self.leader_wall())
         });
         let has_news = !engine.waiting().is_copy_of(&before);
         self.masters.leader.jobs = engine;

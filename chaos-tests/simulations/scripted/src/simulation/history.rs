@@ -90,6 +90,14 @@ impl World {
             }
             Profile::DamagedApps => self.tick(1),
             Profile::Workflows => self.finish_workflows(),
+            Profile::Runs => {
+                self.log_is_slow_until = self.wall;
+                self.clock_is_wrong_until = self.wall;
+                self.change_cluster(ClusterStep::Heal);
+                self.wait(120);
+                self.mark_lost_agents_gone();
+                self.finish_workflows();
+            }
         }
         self.emit(Event::Settled);
     }
@@ -245,6 +253,16 @@ impl World {
         }
     }
 
+    fn mark_lost_agents_gone(&mut self) {
+        let lost = self.masters.state.agents().filter(|it| !it.is_registered());
+        let commands = lost.map(|it| {
+            Command::MarkAgentGone(MarkAgentGone {
+                agent: it.id.clone(),
+            })
+        });
+        self.commit_all(commands.collect());
+    }
+
     /// Removes the causes that the masters cannot remove.
     fn repair(&mut self) {
         self.release(DrainRelease::Discard);
@@ -256,13 +274,7 @@ impl World {
                 self.change_machine(at, MachineStep::Reactivate);
             }
         }
-        let lost = self.masters.state.agents().filter(|it| !it.is_registered());
-        let commands = lost.map(|it| {
-            Command::MarkAgentGone(MarkAgentGone {
-                agent: it.id.clone(),
-            })
-        });
-        self.commit_all(commands.collect());
+        self.mark_lost_agents_gone();
         for name in AppName::ALL {
             if self.is_at_canary(name) {
                 self.change_app("ann", &AppStep::PassGate(name));

@@ -23,6 +23,8 @@ pub(super) enum Proposer {
     Jobs,
     Scaler,
     Peers,
+    /// Nobody: the author has stopped waiting, and goes on.
+    Abandoned,
 }
 
 /// All that a failover loses.

@@ -8,7 +8,8 @@ use super::profile::Profile;
 use super::{generator, history};
 
 /// Each seed is tried in these.
-const PROFILES: [Profile; 8] = [
+const PROFILES: [Profile; 9] = [
+    Profile::Runs,
     Profile::Together,
     Profile::Mixed,
     Profile::Sickness,

@@ -4,10 +4,10 @@ use regency_jobs::request::pools;
 use regency_state::model::{Evacuation, MachineId, MaintenanceWindow, Unavailability};
 use regency_state::{
     Command, DrainAgent, MarkAgentGone, ReactivateAgent, SetEvacuation, StartMaintenance, State,
-    StopMaintenance, UpdateMaintenance,
+    StopMaintenance, TeardownFramework, UpdateMaintenance,
 };
 use regency_types::{AgentEpoch, WallTime};
-use regency_workload::framework::SERVICES;
+use regency_workload::framework::{JOBS, SERVICES};
 use serde_json::json;
 
 use super::checkers::{Event, Order};
@@ -218,6 +218,12 @@ impl World {
                 self.log(format_args!("for {seconds} s proposals are late or lost"));
                 self.log_is_slow_until = WallTime(self.wall.0 + seconds * 1000);
             }
+            ClusterStep::WrongClock(seconds) => {
+                self.log(format_args!("for {seconds} s the leader's clock is wrong"));
+                self.count("the leader's clock is wrong");
+                self.clock_is_wrong_until = WallTime(self.wall.0 + seconds * 1000);
+            }
+            ClusterStep::TearDownJobs => self.tear_down_jobs()?,
             ClusterStep::ProviderOutage(seconds) => {
                 self.log(format_args!("for {seconds} s the machine program fails"));
                 self.provider_fails_until = WallTime(self.wall.0 + seconds * 1000);
@@ -257,6 +263,19 @@ impl World {
         Some(())
     }
 
+    fn tear_down_jobs(&mut self) -> Option<()> {
+        if !self.machines.iter().all(|it| self.is_attached(it)) {
+            return None;
+        }
+        let framework = JOBS.id(&self.masters.state);
+        self.log(format_args!("regency frameworks teardown {framework}"));
+        let command = Command::TeardownFramework(TeardownFramework { framework });
+        self.operate(command, "the framework of jobs is torn down")?;
+        self.emit(Event::Ordered(Order::TearDownJobs));
+        (0..self.machines.len()).for_each(|at| self.exchange(at));
+        Some(())
+    }
+
     fn heal(&mut self) {
         let state = &self.masters.state;
         if state.machines().next().is_some() {
@@ -287,7 +306,12 @@ impl World {
         self.is_leader_dying = true;
         self.tick(1);
         self.is_leader_dying = false;
-        for proposer in [Proposer::Services, Proposer::Jobs, Proposer::Scaler] {
+        for proposer in [
+            Proposer::Services,
+            Proposer::Jobs,
+            Proposer::Scaler,
+            Proposer::Abandoned,
+        ] {
             self.flush(proposer);
         }
         if from_snapshot {

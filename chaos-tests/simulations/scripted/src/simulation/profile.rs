@@ -27,6 +27,9 @@ pub enum Profile {
     DamagedApps,
     /// A workflow with conditions that is started, stopped and retried in parts, beside jobs that cannot run.
     Workflows,
+    /// Arrays with retries, timeouts and a parallelism, and a schedule. Clients repeat submissions, proposals overtake
+    /// each other, and the leader's clock jumps.
+    Runs,
     /// The histories of `mixed`, with upstreams, VIPs, routes and shutdown delays. A fifth of `applications` and of
     /// `together` has them too.
     Discovery,
@@ -56,6 +59,7 @@ impl Profile {
                 | Self::Databases
                 | Self::Contention
                 | Self::Workflows
+                | Self::Runs
                 | Self::Discovery
                 | Self::Applications
                 | Self::Clusters
@@ -84,7 +88,7 @@ impl Profile {
 
     /// Whether an `AppSpec` or `JobSpec` describes each workload in full, which the common checkers and the repairs need.
     pub(super) const fn has_known_workloads(self) -> bool {
-        !matches!(self, Self::DamagedApps | Self::Workflows)
+        !matches!(self, Self::DamagedApps | Self::Workflows | Self::Runs)
     }
 }
 

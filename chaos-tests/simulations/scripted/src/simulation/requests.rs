@@ -6,11 +6,12 @@ use regency_services::request::{
     Context, KillMode, PrunedApps, Request, RollbackScope, TaskSelection, UpdateMode,
 };
 use regency_state::model::Task;
+use regency_state::{Command, WriteDocuments};
 use regency_workload::Unrestricted;
 use serde_json::{Value, json};
 
 use super::checkers::{Event, Order};
-use super::definitions::{APP_GROUP, AppName, AppSpec, JobKind, JobSpec, WORKFLOW_CHILD};
+use super::definitions::{APP_GROUP, AppName, AppSpec, CLIENTS, JobKind, JobSpec, WORKFLOW_CHILD};
 use super::machine::{Process, Workload};
 use super::masters::Proposer;
 use super::profile::Profile;
@@ -349,13 +350,22 @@ impl World {
     ) -> Option<()> {
         let context = regency_jobs::request::Context {
             rights: &Principal(user),
-            ..job_engine::context(&self.masters.state, self.masters.now, self.wall)
+            idempotency_key: CLIENTS.contains(&user).then_some(user),
+            is_wall_agreed: self.is_clock_agreed(),
+            ..job_engine::context(&self.masters.state, self.masters.now, self.leader_wall())
         };
         let result = request
             .plan(&self.masters.jobs, context)
             .inspect_err(|it| self.emit(Event::JobRefused(user, it)));
-        let plan = self.accepted(result, situation)?;
-        self.write(plan.writes);
+        let writes = self.accepted(result, situation)?.writes;
+        if !CLIENTS.contains(&user) {
+            self.write(writes);
+        } else if writes.is_empty() {
+            self.count("R5: a submission is recognized");
+        } else {
+            let command = Command::WriteDocuments(WriteDocuments { writes });
+            self.propose(Proposer::Abandoned, vec![command]);
+        }
         Some(())
     }
 

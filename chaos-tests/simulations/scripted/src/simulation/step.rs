@@ -102,6 +102,11 @@ pub(super) enum JobStep {
 pub(super) enum WorkflowStep {
     Define(Vec<WorkflowJob>),
     Start(String),
+    /// With the principal as its idempotency key.
+    Submit {
+        job: String,
+        with_definition: bool,
+    },
     StopLatest(String),
     RetryLatest(String),
     Schedule(String, ScheduleStep),
@@ -164,6 +169,10 @@ pub(super) enum ClusterStep {
     HandoversBetweenRounds(u64),
     /// For so many seconds, proposals are committed late or refused.
     SlowLog(u64),
+    /// For so many seconds, the leader's clock is a day ahead of the others.
+    WrongClock(u64),
+    /// An operator tears down the framework of jobs, if all agents are attached.
+    TearDownJobs,
     /// For so many seconds, the machine program fails.
     ProviderOutage(u64),
     /// So many other instances end that the state forgets the earlier ones, and the masters restart.

@@ -11,6 +11,7 @@ use super::checkers::{Event, Order};
 use super::definitions::{GREEDY_USER, WorkflowJob};
 use super::machine::Workload;
 use super::masters::Proposer;
+use super::profile::Profile;
 use super::step::{ClusterStep, ScheduleStep, WorkflowStep};
 use super::world::World;
 use crate::job_engine::job_id;
@@ -30,7 +31,11 @@ const SMALL_STORE: StoreSize = StoreSize {
 impl World {
     /// `None` if the step has no object, or is refused.
     pub(super) fn change_workflow(&mut self, user: &str, step: &WorkflowStep) -> Option<()> {
-        self.flush(Proposer::Jobs);
+        // A request that does not wait for the engine's round races with it.
+        match self.profile {
+            Profile::Runs => self.masters.advance_catalogs(),
+            _ => self.flush(Proposer::Jobs),
+        }
         match step {
             WorkflowStep::Define(jobs) => {
                 let file: serde_json::Value = jobs.iter().map(WorkflowJob::json).collect();
@@ -46,6 +51,18 @@ impl World {
                 self.log(format_args!("{user}: regency job run {job}"));
                 self.job_request(user, &submission(job), "a run is submitted")?;
                 self.emit(Event::Ordered(Order::StartRun(&self.latest_run(job)?)));
+            }
+            WorkflowStep::Submit {
+                job,
+                with_definition,
+            } => {
+                self.log(format_args!("{user} submits {job}"));
+                let definition = self.workflow_jobs.get(job)?.json();
+                let request = match with_definition {
+                    true => Request::ApplyAndStart(definition),
+                    false => submission(job),
+                };
+                self.job_request(user, &request, "a run is submitted")?;
             }
             WorkflowStep::Schedule(job, step) => self.change_schedule(user, job, *step)?,
             WorkflowStep::Flood(job) => {

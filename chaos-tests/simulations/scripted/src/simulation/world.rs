@@ -10,7 +10,7 @@ use regency_state::{
     ClaimChange, Command, DocumentWrite, Proposal, State, Verdict, WriteDocuments,
 };
 use regency_testkit::Rng;
-use regency_types::{DurationMs, WallTime};
+use regency_types::{DurationMs, TaskState, WallTime};
 use regency_workload::Call;
 
 use super::checkers::{self, Checker, Event, Finding};
@@ -24,6 +24,7 @@ use super::watch::FlakyApp;
 use crate::Violation;
 
 const START: WallTime = WallTime(1_800_000_000_000);
+const DAY_MS: u64 = 86_400_000;
 const TICK_SECONDS: u64 = 4;
 /// After so many ticks of one wait, ticks grow even while something happens, such as a crash loop.
 const SHORT_TICKS_MAX: u32 = 10;
@@ -50,6 +51,7 @@ pub(super) struct World {
     pub(super) has_machine_program: bool,
     pub(super) provider_fails_until: WallTime,
     pub(super) log_is_slow_until: WallTime,
+    pub(super) clock_is_wrong_until: WallTime,
     pub(super) is_leader_dying: bool,
     pub(super) handover_percent: Option<u64>,
     pub(super) n_processes: u64,
@@ -92,6 +94,7 @@ impl World {
             has_machine_program: false,
             provider_fails_until: START,
             log_is_slow_until: START,
+            clock_is_wrong_until: START,
             is_leader_dying: false,
             handover_percent: None,
             n_processes: 0,
@@ -142,7 +145,11 @@ impl World {
         for at in 0..self.machines.len() {
             for n in 0..self.machines[at].processes.len() {
                 if let Some(event) = self.machines[at].processes[n].advance(self.wall) {
-                    self.log_effect(format_args!("{} {event}", self.machines[at].processes[n]));
+                    let process = &self.machines[at].processes[n];
+                    self.log_effect(format_args!("{process} {event}"));
+                    if process.state == TaskState::Finished {
+                        self.emit(Event::Succeeded(process));
+                    }
                 }
             }
             self.exchange(at);
@@ -191,11 +198,27 @@ impl World {
         true
     }
 
+    pub(super) fn is_log_faulty(&self) -> bool {
+        self.is_leader_dying || self.wall < self.log_is_slow_until
+    }
+
+    pub(super) fn is_clock_agreed(&self) -> bool {
+        self.wall >= self.clock_is_wrong_until
+    }
+
+    /// The time that the leader's job engine sees.
+    pub(super) fn leader_wall(&self) -> WallTime {
+        WallTime(self.wall.0 + if self.is_clock_agreed() { 0 } else { DAY_MS })
+    }
+
     /// Commits the proposals of a round, unless the log delays them.
-    pub(super) fn propose(&mut self, proposer: Proposer, commands: Vec<Command>) {
-        let is_faulty = self.is_leader_dying || self.wall < self.log_is_slow_until;
-        if is_faulty && !commands.is_empty() && self.rng.chance(40) {
-            self.masters.leader.in_flight.insert(proposer, commands);
+    pub(super) fn propose(&mut self, mut proposer: Proposer, commands: Vec<Command>) {
+        if self.is_log_faulty() && !commands.is_empty() && self.rng.chance(40) {
+            if self.profile == Profile::Runs && proposer == Proposer::Jobs && self.rng.chance(30) {
+                proposer = Proposer::Abandoned;
+            }
+            let in_flight = &mut self.masters.leader.in_flight;
+            in_flight.entry(proposer).or_default().extend(commands);
         } else {
             self.commit_all(commands);
         }

@@ -140,7 +140,11 @@ fn check_start(world: &World, workflow: &[Run], step: &RunKey) -> CheckResult {
             Some(_) => "W9: a step starts after a success",
         });
         let state = state.unwrap_or(RunState::Succeeded);
-        let is_met = state.name() == *condition || (*condition == "done" && state.has_ended());
+        let is_met = match *condition {
+            "succeeded" => state == RunState::Succeeded,
+            "failed" => matches!(state, RunState::Failed | RunState::TimedOut),
+            _ => state.has_ended(),
+        };
         require(is_met, "W9 condition unmet", || {
             format!("{} starts, and {parent} is not {condition}", step.job)
         })?;

@@ -20,7 +20,9 @@ impl Checker for IsolationChecker {
                     format!("{user}: {why}")
                 })
             }
-            Event::Settled if world.profile == Profile::Workflows => check_runs(world),
+            Event::Settled if matches!(world.profile, Profile::Workflows | Profile::Runs) => {
+                check_runs(world)
+            }
             // Broken jobs are not repaired.
             Event::Repaired => check_runs(world),
             _ => Ok(()),

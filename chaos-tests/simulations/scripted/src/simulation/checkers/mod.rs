@@ -1,6 +1,7 @@
 //! The checkers of the simulation, one for each rule. They judge by the machines' ledgers, the users' orders and stored
 //! records, and call no function that decides. `docs/contributing/testing-workloads.md` lists their exemptions.
 
+mod attempts;
 mod availability;
 mod bounds;
 mod budget;
@@ -27,6 +28,7 @@ mod repetition;
 mod rest;
 mod restore;
 mod rollouts;
+mod run_records;
 pub(super) mod silence;
 mod succession;
 mod traffic;
@@ -109,6 +111,14 @@ fn profile_checkers(profile: Profile) -> Vec<Box<dyn Checker>> {
                 Box::<repetition::RepetitionChecker>::default(),
             ];
         }
+        Profile::Runs => {
+            return vec![
+                Box::new(isolation::IsolationChecker),
+                Box::<conditions::ConditionChecker>::default(),
+                Box::<attempts::AttemptChecker>::default(),
+                Box::<run_records::RunRecordChecker>::default(),
+            ];
+        }
         Profile::Preemption => Box::<preemption::PreemptionChecker>::default(),
         Profile::Guarantees => Box::<guarantees::GuaranteeChecker>::default(),
         Profile::Bids | Profile::Charges => Box::<budget::BudgetChecker>::default(),
@@ -164,6 +174,8 @@ pub(super) enum Event<'a> {
     /// A proposal, before it is applied or refused.
     Committing(&'a Command),
     Starting(&'a Process),
+    /// It has exited with 0 by itself.
+    Succeeded(&'a Process),
     /// Its machine is sick.
     Dropping(&'a Process),
     Signalling(&'a Machine, &'a Process, SignalCause),
@@ -203,6 +215,7 @@ pub(super) enum Order<'a> {
     StopRun(&'a Run),
     RetryRun(&'a Run),
     Machine(&'a Machine, MachineStep),
+    TearDownJobs,
     GroupMaximum(usize),
     Release,
 }

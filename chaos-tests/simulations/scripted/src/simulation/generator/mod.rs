@@ -5,6 +5,7 @@ mod contention;
 mod damaged_apps;
 mod features;
 mod pools;
+mod runs;
 mod workflows;
 
 use regency_testkit::Rng;
@@ -47,6 +48,7 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
         Profile::Charges => pools::charges(&mut rng),
         Profile::DamagedApps => damaged_apps::steps(&mut rng),
         Profile::Workflows => workflows::steps(&mut rng, true),
+        Profile::Runs => runs::steps(&mut rng),
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) fn steps(rng: &mut Rng, is_extended: bool) -> Vec<Step> {
     steps
 }
 
-fn job(rng: &mut Rng, release: u64) -> WorkflowJob {
+pub(super) fn job(rng: &mut Rng, release: u64) -> WorkflowJob {
     WorkflowJob {
         spec: JobSpec {
             seconds: *rng.pick(&[8, 20, 60, 150]).unwrap(),
@@ -61,10 +61,13 @@ fn job(rng: &mut Rng, release: u64) -> WorkflowJob {
         },
         parents: Vec::new(),
         concurrency_policy: None,
+        catches_up: false,
+        parallelism: None,
+        timeout_seconds: None,
     }
 }
 
-fn workflow(rng: &mut Rng) -> Vec<WorkflowJob> {
+pub(super) fn workflow(rng: &mut Rng) -> Vec<WorkflowJob> {
     let mut jobs: Vec<WorkflowJob> = Vec::new();
     for release in 0..4 + rng.below(3) {
         let mut child = job(rng, release);
