@@ -11,7 +11,7 @@ use regency_leader_core::session::message::{
 };
 use regency_state::model::ExecutorKey;
 use regency_state::{ExecutorExit, ReportedExecutor, ReportedUpdate, TaskReport};
-use regency_types::{DurationMs, ExecutorId, FrameworkId, TaskId, TaskKey};
+use regency_types::{ExecutorId, FrameworkId, TaskId, TaskKey};
 
 use super::connection::{PING_INTERVAL, PING_TIMEOUT};
 

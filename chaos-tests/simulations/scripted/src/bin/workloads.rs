@@ -55,22 +55,17 @@ struct Flags {
     /// Hunt each defect of this suite with those seeds. Only in the copy of the tree that `mutants/run` builds.
     #[arg(long, conflicts_with = "trace")]
     mutants: bool,
-    /// Hunt only the defects with these names.
-    #[arg(long, requires = "mutants", value_delimiter = ',', value_parser = mutant_named)]
-    only: Vec<Mutant>,
+    /// Run the histories with this defect. Only in that copy.
+    #[arg(long, conflicts_with = "mutants", value_parser = mutant_named)]
+    mutant: Option<Mutant>,
 }
 
 fn mutant_named(name: &str) -> Result<Mutant, &'static str> {
     Mutant::named(name).ok_or("no defect has this name")
 }
 
-fn hunt_all(only: &[Mutant], seeds: &Range<u64>) -> ExitCode {
-    if !regency_mutants::IN_THE_PRODUCT {
-        eprintln!("this build has no defects; run chaos-tests/simulations/mutants/run workloads");
-        return ExitCode::FAILURE;
-    }
-    let mut mutants: Vec<_> = Mutant::for_suite(Suite::Workloads).collect();
-    mutants.retain(|it| only.is_empty() || only.contains(it));
+fn hunt_all(seeds: &Range<u64>) -> ExitCode {
+    let mutants: Vec<_> = Mutant::for_suite(Suite::Workloads).collect();
     let mut n_found = 0;
     for mutant in &mutants {
         let found = hunt(*mutant, seeds.clone());
@@ -109,6 +104,11 @@ fn replay(path: &Path) -> ExitCode {
 
 fn main() -> ExitCode {
     let flags = Flags::parse();
+    if (flags.mutants || flags.mutant.is_some()) && !regency_mutants::IN_THE_PRODUCT {
+        eprintln!("this build has no defects; run chaos-tests/simulations/mutants/run workloads");
+        return ExitCode::FAILURE;
+    }
+    regency_mutants::select(flags.mutant);
     if let Some(path) = &flags.replay {
         return replay(path);
     }
@@ -119,7 +119,7 @@ fn main() -> ExitCode {
     let began = Instant::now();
     let seeds = flags.from..flags.from.saturating_add(flags.count);
     if flags.mutants {
-        return hunt_all(&flags.only, &seeds);
+        return hunt_all(&seeds);
     }
     let limit = flags.seconds.map_or(Duration::MAX, Duration::from_secs);
     let seeds = seeds.take_while(|_| began.elapsed() < limit);

@@ -155,8 +155,12 @@ impl World {
             self.exchange(at);
         }
         self.run_timers();
-        while let Some(proposer) = self.masters.leader.in_flight.keys().next_back() {
-            self.flush(*proposer);
+        for proposer in Vec::from_iter(self.masters.leader.in_flight.keys().rev().copied()) {
+            let stays =
+                proposer == Proposer::Abandoned && self.is_log_faulty() && self.rng.chance(60);
+            if !stays {
+                self.flush(proposer);
+            }
         }
         self.run_autoscaler();
         self.run_rollbacks();

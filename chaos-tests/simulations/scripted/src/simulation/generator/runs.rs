@@ -47,7 +47,11 @@ pub(super) fn steps(rng: &mut Rng) -> Vec<Step> {
     for _ in 0..20 {
         let cluster = |step| vec![Step::Cluster(step)];
         steps.extend(match rng.below(20) {
-            0..6 => vec![rng.pick(&submissions).unwrap().clone(); 1 + rng.index(3)],
+            0..6 => {
+                let submission = rng.pick(&submissions).unwrap();
+                let copy = |_| [submission.clone(), Step::Wait(1)];
+                (0..=rng.below(3)).flat_map(copy).collect()
+            }
             6 => {
                 let job = rng.pick(&roots).unwrap().clone();
                 vec![Step::Workflow("ann", WorkflowStep::StopLatest(job))]
