@@ -9,7 +9,7 @@ use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 
-use super::place::{Entries, JsonObject};
+use super::fields::{Entries, JsonObject};
 
 /// The field that a value is read for.
 #[derive(Debug)]

@@ -16,7 +16,7 @@
 
 mod codec;
 mod context;
-mod place;
+mod fields;
 mod read;
 mod write;
 
@@ -25,13 +25,13 @@ use std::borrow::Cow;
 use serde::de::{DeserializeSeed, IgnoredAny};
 
 pub(crate) use context::{FieldPath, MISSING_REPORTED_MAX, SeenFields, missing_fields_text};
-pub(crate) use place::JsonObject;
+pub(crate) use fields::JsonObject;
 pub use read::deserialize;
 pub use write::AsJson;
 
 use codec::{Element, JsonValue, TargetField};
 use context::ReadContext;
-use place::{Entries, EntryWriter, EnumList, FieldReader};
+use fields::{Entries, EntryWriter, EnumList, FieldReader};
 
 use crate::message::{WireEnum, WireMessage};
 use crate::required::{FieldShape, Occurs, Shape};

@@ -9,7 +9,7 @@ use serde::de::{
 
 use super::codec::{Number, TargetField, Token};
 use super::context::{MISSING_REPORTED_MAX, NESTING_MAX, ReadContext, SeenFields};
-use super::place::{JsonObject, Layout, Place};
+use super::fields::{Field, JsonObject, Layout};
 use crate::message::WireMessage;
 
 /// Reads a message through serde, as a part of some other value.
@@ -36,10 +36,10 @@ fn object<'de, A: MapAccess<'de>>(
     let insert_at = cx.missing.len();
     while let Some(Key(key)) = map.next_key()? {
         let mut result = None;
-        message.read_field(&key, seen, &mut |target, place| {
+        message.read_field(&key, seen, &mut |target, field| {
             let visitor = FieldVisitor {
-                layout: place.reset(),
-                place,
+                layout: field.reset(),
+                field,
                 target,
                 key: "",
                 element: None,
@@ -159,7 +159,7 @@ impl<'de> Visitor<'de> for RootVisitor<'_> {
 /// Visitor of a field, or of one part of a list or map. It returns whether there was a value: `null` and an unknown
 /// name of an enum are none.
 struct FieldVisitor<'a> {
-    place: &'a mut dyn Place,
+    field: &'a mut dyn Field,
     target: &'a TargetField,
     layout: Layout,
     /// The key of a map's entry.
@@ -172,7 +172,7 @@ struct FieldVisitor<'a> {
 impl FieldVisitor<'_> {
     fn part<'a>(&'a mut self, key: &'a str, element: Option<usize>) -> FieldVisitor<'a> {
         FieldVisitor {
-            place: self.place,
+            field: self.field,
             target: self.target,
             layout: Layout::Single,
             key,
@@ -184,7 +184,7 @@ impl FieldVisitor<'_> {
     fn put<E: Error>(self, token: Token<'_>) -> Result<bool, E> {
         let is_set = match self.layout {
             Layout::Map => Err(token.refusal(self.target)),
-            Layout::Single | Layout::List => self.place.put(self.key, token, self.target),
+            Layout::Single | Layout::List => self.field.put(self.key, token, self.target),
         };
         is_set.map_err(|text| self.cx.record_mismatch(text))
     }
@@ -195,7 +195,7 @@ impl FieldVisitor<'_> {
             let text = format!("Field '{name}' is nested more than {NESTING_MAX} levels deep");
             return Err(self.cx.record_mismatch(text));
         }
-        let Some(message) = self.place.open(self.key) else {
+        let Some(message) = self.field.open(self.key) else {
             return Err(self.cx.record_mismatch(self.target.wrong_type("object")));
         };
         self.cx.path.enter(name, self.element);

@@ -9,7 +9,7 @@ use super::codec::{Element, JsonValue, TargetField, Token};
 use super::context::SeenFields;
 
 /// Reads the value that follows a key into a field.
-pub(super) type FieldReader<'a> = &'a mut dyn FnMut(&TargetField, &mut dyn Place);
+pub(super) type FieldReader<'a> = &'a mut dyn FnMut(&TargetField, &mut dyn Field);
 /// Writes a key and its value.
 pub(super) type EntryWriter<'a> = &'a mut dyn FnMut(&str, JsonValue<'_>);
 
@@ -86,7 +86,7 @@ pub enum Layout {
 }
 
 /// A field that values are read into. Only a map uses their `key`.
-pub trait Place {
+pub trait Field {
     /// Empties it.
     fn reset(&mut self) -> Layout;
 
@@ -143,7 +143,7 @@ impl<T: Element> Holder for BTreeMap<String, T> {
     }
 }
 
-impl<H: Holder> Place for H {
+impl<H: Holder> Field for H {
     fn reset(&mut self) -> Layout {
         *self = H::default();
         H::LAYOUT
