@@ -185,6 +185,7 @@ impl Generator<'_> {
 
     fn emit_write_entries(&mut self) {
         let message = self.message;
+        self.emit_line("#[allow(clippy::collapsible_if)]");
         self.emit_line("fn write_entries(&self, write: EntryWriter<'_>) {");
         for field in &message.fields {
             let line = self.write_statement(field);
