@@ -6,9 +6,7 @@ use regency_tls::Identity;
 
 use crate::access::fixture::Fixture;
 
-/// With a health check, no deployment waits for a warm-up.
-const APP: &str = "id: /shop/web\nrole: team\nuser: nobody\ncpus: 0.1\nmem: 32\ninstances: 2\ncmd: echo first; exec sleep 1000\n\
-healthChecks: [{protocol: COMMAND, command: {value: 'true'}, intervalSeconds: 1}]\n";
+const APP: &str = "id: /shop/web\nrole: team\nuser: nobody\ncpus: 0.1\nmem: 32\ninstances: 2\ncmd: echo first; exec sleep 1000\n";
 
 #[tokio::test]
 async fn an_app_is_deployed_scaled_rolled_back_and_removed_within_the_acls() {
